@@ -66,7 +66,7 @@ func walkFields[L Lattice[L]](part L, w fieldWalk) {
 		p.walkFields(w)
 	} else if op, ok := any(orEmpty(part)).(Operation[L]); ok {
 		var none L
-		_, _ = op.Effect(&Minter{Actor: draftActor, draft: true, rules: draftRules{checkOnly: true, walk: &gapWalk{fields: &w}}}, none.Clone())
+		_, _ = op.Effect(&Minter{Actor: draftActor, draft: true, options: effectOptions{checkOnly: true, walk: &gapWalk{fields: &w}}}, none.Clone())
 	}
 }
 

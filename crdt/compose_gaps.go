@@ -41,7 +41,7 @@ func CloseGaps[L Lattice[L]](state L, m *Minter) L {
 
 // LeaveGaps stops Effect with m from closing gaps, which saves bytes: deltas contain only the dots that they mint and remove, and
 // own stores no dots. It is for callers that use CloseGaps instead.
-func (m *Minter) LeaveGaps() { m.rules.leaveGaps = true }
+func (m *Minter) LeaveGaps() { m.options.leaveGaps = true }
 
 // gapWalk visits the parts of a composition that have a context. It finds gaps, and collects the dots that the parts have seen.
 // It also reaches the Layout inside a type from another package, so FineDigest, walkFields and Rename use it too.
@@ -68,7 +68,7 @@ type gapCloser[L any] interface {
 }
 
 // closePart visits a part, and returns the delta that closes its gaps. For a type from another package it calls Effect with
-// rules.walk set, which leads to the type's Layout. It uses the result only if it is the same delta that the Layout returned.
+// options.walk set, which leads to the type's Layout. It uses the result only if it is the same delta that the Layout returned.
 func closePart[L Lattice[L]](part L, w *gapWalk) (none L) {
 	if part.IsEmpty() {
 		return none
@@ -79,7 +79,7 @@ func closePart[L Lattice[L]](part L, w *gapWalk) (none L) {
 
 	w.layoutDelta = nil
 	if op, ok := any(part).(Operation[L]); ok {
-		m := &Minter{Actor: draftActor, draft: true, rules: draftRules{checkOnly: true, walk: w}}
+		m := &Minter{Actor: draftActor, draft: true, options: effectOptions{checkOnly: true, walk: w}}
 		if delta, err := op.Effect(m, none.Clone()); err == nil && w.layoutDelta != nil && any(delta) == w.layoutDelta {
 			return delta
 		}
@@ -205,28 +205,28 @@ func (t *mintedDots) all(a Actor) *Context {
 }
 
 // trackDots makes the Effects of a composition's parts close gaps, until done is called. It does nothing for a type with a single
-// context, in a nested call, or if m's rules create no deltas or leave gaps.
+// context, in a nested call, or if m's options create no deltas or leave gaps.
 func trackDots[L Lattice[L]](m *Minter, own L) (done func()) {
-	if m == nil || m.rules.leaveGaps || m.rules.checkOnly || m.rules.mintedDots != nil || m.Actor >= BlockActor {
+	if m == nil || m.options.leaveGaps || m.options.checkOnly || m.options.mintedDots != nil || m.Actor >= BlockActor {
 		return func() {}
 	}
 	if _, hasSingleContext := any(own).(interface{ Context() *Context }); hasSingleContext {
 		return func() {}
 	}
 
-	m.rules.mintedDots = &mintedDots{stored: func() Context {
+	m.options.mintedDots = &mintedDots{stored: func() Context {
 		seen, _ := onlyDots(own)
 		return seen
 	}}
 
-	return func() { m.rules.mintedDots = nil }
+	return func() { m.options.mintedDots = nil }
 }
 
 // closeGap adds dead dots to the context of a part's delta: the dots that m's actor has assigned to other parts since this part
 // received its last dot. own is the context that the actor stores for the part, and first is the counter of the delta's first new
 // dot.
 func (m *Minter) closeGap(delta, own *Context, first uint64) {
-	t := m.rules.mintedDots
+	t := m.options.mintedDots
 	if t == nil || first > m.Next { // gaps are not closed, or the delta has no new dot
 		return
 	}
@@ -254,12 +254,12 @@ func onlyDots[L Lattice[L]](l L) (seen Context, only bool) {
 // returns a state of the same type that has only the dots which m's actor has minted so far, all dead. They are stored under
 // draftActor, because closeGap would mistake dots of m's actor for the latest dots of the part that holds the record.
 func dotRecord[L Lattice[L]](dropped L, m *Minter) (none L) {
-	if m.rules.mintedDots == nil {
+	if m.options.mintedDots == nil {
 		return none
 	}
 
 	w := gapWalk{}
-	for r := range m.rules.mintedDots.all(m.Actor).Runs() {
+	for r := range m.options.mintedDots.all(m.Actor).Runs() {
 		w.recordDots.push(Run{draftActor, r.From, r.To})
 	}
 

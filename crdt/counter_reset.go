@@ -25,8 +25,8 @@ type ResetCounter struct {
 }
 
 const (
-	resetP    = iota // added
-	resetN           // subtracted
+	totalP    = iota // added
+	totalN           // subtracted
 	observedP        // the part of the additions that resets have observed
 	observedN        // the part of the subtractions that resets have observed
 )
@@ -73,9 +73,9 @@ func (c *ResetCounter) Row(actor Actor) CounterRow {
 func rowsOf(t countVector) (total, observed CounterRow) {
 	for _, a := range t {
 		switch a.sub {
-		case resetP:
+		case totalP:
 			total.P = a.n
-		case resetN:
+		case totalN:
 			total.N = a.n
 		case observedP:
 			observed.P = a.n
@@ -284,10 +284,10 @@ func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {
 		}
 
 		if row.P > before.P {
-			delta.rows.raise(countKey{actor, resetP}, row.P)
+			delta.rows.raise(countKey{actor, totalP}, row.P)
 		}
 		if row.N > before.N {
-			delta.rows.raise(countKey{actor, resetN}, row.N)
+			delta.rows.raise(countKey{actor, totalN}, row.N)
 		}
 	}
 

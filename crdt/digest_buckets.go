@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// This file has the digest code that the types without dots share: RegisterMap, GMap, and the types of set_phases.go. With up to
+// This file has the digest code that the types without dots share: RegisterMap, GMap, and the types of set_twophase_state.go. With up to
 // maxListedEntries entries, a digest lists its entries, and the answer is exact. Beyond that, entries are grouped into buckets by
 // the hash of their key, about 16 per bucket, and the digest has the sum of each bucket's hashes. Since then answers with all
 // entries of each bucket whose sum differs. A fine digest has fewer buckets, and an invertible Bloom lookup table

@@ -33,7 +33,7 @@ func FineDigest[L Lattice[L]](l L) []byte {
 		}
 	}}
 
-	_, _ = op.Effect(&Minter{Actor: draftActor, draft: true, rules: draftRules{checkOnly: true, walk: w}}, none.Clone())
+	_, _ = op.Effect(&Minter{Actor: draftActor, draft: true, options: effectOptions{checkOnly: true, walk: w}}, none.Clone())
 	return digest
 }
 

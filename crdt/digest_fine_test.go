@@ -95,7 +95,7 @@ func TestFineDigestsAreAnsweredExactly(t *testing.T) {
 	requireFine(t, lex(regs), lex(oldRegs))
 	under := func(m numberMap) *GMap[uint64, numberMap] {
 		outer := NewGMap(num, func() numberMap { return numberMapOf(0) })
-		outer.put(plain[uint64](7), m)
+		outer.put(canonical[uint64](7), m)
 		return outer
 	}
 
@@ -123,7 +123,7 @@ func TestFineDigestsListTheKeysOfLargeValues(t *testing.T) {
 
 	maps := NewGMap(uintCodec(), func() numberMap { return numberMapOf(0) })
 	for k := range uint64(300) {
-		maps.put(plain(k), numberMapOf(50)) // whose digests take 20 bytes for each entry
+		maps.put(canonical(k), numberMapOf(50)) // whose digests take 20 bytes for each entry
 	}
 
 	require.Less(t, len(FineDigest(maps)), 2000)

@@ -19,8 +19,8 @@ import (
 // new digest, gets the rest. Additions come before removals. So if the chunks are joined in order, a reader of the
 // replica never misses an element of a set, or a key of an [ORMap], that is there both before and after.
 //
-// Pieces reads l, but the returned iterator does not. The iterator can be used once, even after l has changed. It encodes an
-// answer that exceeds the limit once. A lattice from another package is divided by its Parts, which are all created when the
+// Pieces reads l, but the returned iterator does not. The iterator can be used once, even after l has changed. An answer
+// that exceeds the limit is encoded only once. A lattice from another package is divided by its Parts, which are all created when the
 // first chunk is requested.
 func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.Seq[[]byte], error) {
 	if len(digest) == 0 {

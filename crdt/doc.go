@@ -32,7 +32,7 @@
 //	again := phone.Join(received)                                  // nil
 //
 //	laptop.Remove("red")                         // this delta is lost
-//	lacking, err := laptop.Since(phone.Digest()) // what phone lacks: the dot of "red", dead
+//	lacking, err := laptop.Since(phone.Digest()) // what phone lacks: the removal of "red"
 //	phone.Join(lacking)                          // phone.Equal(laptop)
 //
 // A replica stores laptop.Append(nil, codec) and onLaptop.Append(nil), both before it sends a delta.
@@ -114,7 +114,7 @@
 //	others, which may be live dots in transit
 //	dots are minted from the context or twice,  TestDotsComeFromTheMinter, TestMapsNoticeReusedDots,
 //	or a row is used after it was lost            TestCounterOracleFindsKnownWrongTurns
-//	a change without effect is not nil, or a    TestWhatIsNewIsToldOnce, the laws' novelty
+//	a change without effect is not nil, or a    TestWhatIsNewIsToldOnce, "novelty" in crdttest.Laws,
 //	change with an effect is nil                  TestRemovesOfRWSetWin, TestFlagsDecideConcurrentChanges
 //	a replica that was offline needs deltas     TestOneAnswerStandsInForAllThatWasMissed
 //	that others kept for it
@@ -170,14 +170,14 @@ package crdt
 //	fresh        a dot that was just minted; in a join, a dot that the receiver has not seen
 //	run          a range of consecutive dots of one actor (Run)
 //	mint         to allocate a new dot (Minter)
-//	live, dead   A dot in a context is live while the state holds a value for it, which the dot "supports". Otherwise it is dead
+//	live, dead   A dot in a context is live while the state holds a value for it. Otherwise it is dead
 //	observed     the dots that a writer's state held, and that its change removes
 //	operation    a value of a type such as SetOp. The interface Operation is different: it marks lattices that accept drafts
 //	provisional  the dots that a draft or a transaction uses until Effect replaces them (draft_transaction.go)
 //	untrusted    a writer that may forge changes, such as a device or a user's session (draft_admit.go)
 //	admission    the check of a draft against a replica's state (Admission). Its Maker is the actor under which the draft will
 //	             take effect. Stranger means that the writer is untrusted, and Handed that a device is pushing the write
-//	naming       the settings with which a device's change takes effect under another actor, and has its dots translated (Naming)
+//	Naming       the settings with which a device's change takes effect under another actor, and has its dots translated
 //	store        an in-memory container of live dots (DotStore, liveStore), never a data directory
 //	block        256 consecutive counters of one actor in a Set; a range of ids in a hashTree. In exported names, a transaction
 //	row          the numbers that one actor owns in a counter; in an encoding, the dots of one actor
@@ -197,7 +197,7 @@ package crdt
 //	bucket       the entries whose key hashes share a prefix. A large digest has one sum per bucket (digest_buckets.go)
 //	fine digest  a digest that is larger, but gets a smaller answer (digest_fine.go)
 //	preserved    a decoded value, with its raw bytes if this build would encode it differently (preserved.go)
-//	plain        a value that needs no raw bytes. A "plain map" is different: a RegisterMap that is not a merging map
+//	canonical    a value that this build re-encodes to the same bytes, so that it needs no raw bytes
 //	hidden       a value that this build cannot decode. It is stored and forwarded, but readers do not see it. An edge of
 //	             a graph or an id of a sequence is also called hidden while readers do not see it
 //	variants     keys with different bytes that this build decodes to the same value (preserved_keymap.go)
@@ -227,12 +227,12 @@ package crdt
 //	draftActor      2^64-1: a draft's own dots, rows and writes
 //
 // So a >= BlockActor means that a is a placeholder. The actors of sequence writers are hashes, which may fall into any range
-// (sequence_pen.go).
+// (sequence_idgen.go).
 //
 // # Modes of Effect
 //
 // Effect is the only method that reaches the parts of a type from another package. So it has further uses, which are selected by
-// the rules field of its minter (draft.go):
+// the options field of its minter (draft.go):
 //
 //	checkOnly    Create no delta. Only report the errors that every replica would return
 //	admit        Compare the draft with a state, and create no delta. admitOnly does that, and then returns true
@@ -240,8 +240,9 @@ package crdt
 //	dependent    Report through m.noteDependent whether a later state might have produced a different draft
 //	inLexFirst   This is the first part of a LexPair, which may repeat the changes of other actors
 //	transaction  The draft belongs to a transaction, and may refer to dots of the transaction's earlier changes
-//	naming       The draft comes from a device. m.naming() translates the dots that it has observed, and collects findings.
-//	             With m.withdraws(), the new dots are dead immediately, so the delta undoes the change
+//	deviceSettings
+//	             The draft comes from a device. m.deviceSettings() translates the dots that the draft has observed, and records
+//	             what the change does. With m.isUndo(), the new dots are dead immediately, so the delta undoes the change
 //	mintedDots   Close the gaps in the contexts of a composition's parts (compose_gaps.go)
 //
 // # Shared structures
@@ -253,12 +254,14 @@ package crdt
 //	Set          ctx is the context. live is a liveStore: the live dots with their elements, as a flat slice or, if
 //	             large, indexed. rawByDot has the preserved raw bytes. setRaw sets them, and inheritRaw copies them from
 //	             another set. allPreserved yields the live dots, including hidden ones
-//	preserved    v is the value. raw is its original bytes, or nil if it is plain. raw.hides() reports whether it is hidden
-//	keyMap       a map with preserved keys. plain has the plain keys, and nonPlain has the others or is nil. variants yields
-//	             the entries that decode to one key. isFirstVariant is true for the first of them, unless it is hidden
+//	preserved    v is the value. raw is its original bytes, or nil if it is canonical. raw.hides() reports whether it is hidden
+//	keyMap       a map with preserved keys. The field canonical has the canonical keys, and nonCanonical has the others or is
+//	             nil. variants yields the entries that decode to one key. isFirstVariant is true for the first of them, unless
+//	             it is hidden
 //	countVector  the sorted numbers of a counter. Each entry has an actor, a selector among that actor's numbers (sub),
 //	             and a value (n). raise increases a number to at least a given value, and returns the increase
-//	phases       a keyMap from each element that was ever added to whether it is removed
+//	twoPhaseState
+//	             a keyMap from each element that was ever added to whether it is removed
 //	spans        a sorted map from runs of ids to values (v). at finds the span of an id, and firstOverlap the first span
 //	             that overlaps a run. inside and outside visit the parts of a run that lie in spans, or in none
 //	sequence     three spans: places has the anchors, live has the elements in chunks, and dead has the deleted ids. They
@@ -296,7 +299,7 @@ package crdt
 //	digests and repair   set_digest.go for types with dots; digest_*.go for the others, and for chunked answers
 //	sets                 set*.go. Set is stored by set_store.go, set_indexed.go and set_hashtable.go.
 //	                     RWSet, Graph, EWFlag, DWFlag and MVRegister wrap a Set.
-//	                     set_phases.go has the state of the grow-only and two-phase types
+//	                     set_twophase_state.go has the state of the grow-only and two-phase types
 //	counters             counter*.go; counter_vector.go has a state that several of them share
 //	registers and flags  register.go, register_*.go, flag*.go; register_extreme.go has the state of MaxRegister and MinRegister
 //	maps                 ormap*.go, gmap*.go, registermap*.go, mergingmap*.go

@@ -51,11 +51,11 @@ type Minter struct {
 	// Next is the counter of the last dot that was minted, or 0 before the first. The next dot is above it.
 	Next uint64
 
-	rules       draftRules // how Effect treats drafts with this minter
-	draft       bool       // the minter creates a draft, so it may mint under draftActor
-	idSource    *Pen       // provides the ids for a draft's insertions into sequences; may be nil
-	hasInserted bool       // idSource has provided at least one id
-	noEffect    string     // if set, the name of a type that has no Effect, and Mint panics; see NewDraftOf
+	options     effectOptions // how Effect treats drafts with this minter
+	draft       bool          // the minter creates a draft, so it may mint under draftActor
+	idSource    *Pen          // provides the ids for a draft's insertions into sequences; may be nil
+	hasInserted bool          // idSource has provided at least one id
+	noEffect    string        // if set, the name of a type that has no Effect, and Mint panics; see NewDraftOf
 
 	clipped bool // see Clipped
 }

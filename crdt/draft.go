@@ -80,9 +80,9 @@ func (e *ForeignChange) Error() string {
 		"and return their deltas, not the state", e.Actor)
 }
 
-// draftRules selects what Effect does with a minter. Effect is the only method that reaches the parts of a type from another
+// effectOptions selects what Effect does with a minter. Effect is the only method that reaches the parts of a type from another
 // package. So this package also uses it to inspect drafts and states, with checkOnly, dependent, walk or admit set.
-type draftRules struct {
+type effectOptions struct {
 	// checkOnly makes Effect create no delta, and only look for errors that every replica would return. Effect's argument own is
 	// then the state from which the draft was made.
 	checkOnly bool
@@ -103,8 +103,8 @@ type draftRules struct {
 	mintedDots *mintedDots
 	// walk is set if Effect is only called to reach the parts of its receiver; see gapWalk.
 	walk *gapWalk
-	// naming is set if the draft comes from a device.
-	naming *Naming
+	// deviceSettings is set if the draft comes from a device.
+	deviceSettings *Naming
 	// admit is set if Effect is only called to check the draft against a state; see admissionWalk.
 	admit *admissionWalk
 }
@@ -113,7 +113,7 @@ type draftRules struct {
 // may have merely observed such a change. CheckDraft can verify this, because there own is the writer's state, and known reports
 // whether own has the change. At a replica, own is too small for that, so the replica trusts the draft.
 func (m *Minter) checkActor(a Actor, known bool) error {
-	if a == draftActor || m.rules.walk != nil || m.rules.inLexFirst && (known || !m.rules.checkOnly) {
+	if a == draftActor || m.options.walk != nil || m.options.inLexFirst && (known || !m.options.checkOnly) {
 		return nil
 	}
 	return &ForeignChange{a}
@@ -124,7 +124,7 @@ func (m *Minter) checkActor(a Actor, known bool) error {
 // actor's next addition.
 func (m *Minter) checkRow(a Actor, known bool) error {
 	switch {
-	case a == overflowActor && !m.rules.checkOnly && !m.rules.replay && m.rules.walk == nil:
+	case a == overflowActor && !m.options.checkOnly && !m.options.replay && m.options.walk == nil:
 		return &ForeignChange{a} // even where changes of other actors count as observed
 	case a == draftActor || a != m.Actor: // every row except that of the actor at which the draft takes effect
 		return m.checkActor(a, known)
@@ -160,7 +160,7 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 	delta, err = op.Effect(m, own)
 	if err != nil {
 		m.rollback(before)
-		if m == nil || !m.rules.replay { // ledgers store the error text, so a replay must not change it
+		if m == nil || !m.options.replay { // ledgers store the error text, so a replay must not change it
 			err = explainOverflow(err)
 		}
 
@@ -168,7 +168,7 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 		return none, err
 	}
 
-	checkNaming(draft, delta, m)
+	checkTranslatable(draft, delta, m)
 	return orNil(delta), nil
 }
 
@@ -203,7 +203,7 @@ func (m *Minter) rollback(saved minterCheckpoint) {
 // state's first part was observed, and anything else is a change. CheckDraft changes neither argument. It costs a
 // walk over the draft, and a copy of those parts of state that the draft changes.
 func CheckDraft[L Lattice[L]](draft, state L) error {
-	_, err := effectPart(draft, &Minter{Actor: draftActor, rules: draftRules{checkOnly: true}}, &state)
+	_, err := effectPart(draft, &Minter{Actor: draftActor, options: effectOptions{checkOnly: true}}, &state)
 	return explainOverflow(err)
 }
 
@@ -231,7 +231,7 @@ func effectPart[L Lattice[L]](draft L, m *Minter, own *L) (delta L, err error) {
 
 	ownCopy := (*own).Clone()
 	delta, err = Effect(draft, m, ownCopy)
-	if err != nil && m.rules.checkOnly && !isInvalidDraft(err) {
+	if err != nil && m.options.checkOnly && !isInvalidDraft(err) {
 		return delta, nil // any other error depends on the replica
 	}
 

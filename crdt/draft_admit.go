@@ -22,7 +22,7 @@ import (
 // cluster, these cases cannot be distinguished, so a few such dots are accepted (maxLost).
 //
 // The caller (grains/variable/host, or a device) fills in an Admission, calls Admit, and reads the result fields. This file has
-// the checks that several types share. draft_admit_types.go applies them to each type, and sequence_pen.go to sequences.
+// the checks that several types share. draft_admit_types.go applies them to each type, and sequence_idgen.go to sequences.
 
 const (
 	// MaxAmount is the largest amount that one untrusted write may add to a counter, or subtract from it.
@@ -318,11 +318,11 @@ func Admit[L Lattice[L]](draft, state L, a *Admission) {
 
 	var none L
 	visit := &admissionWalk{Admission: a, state: state}
-	m := &Minter{Actor: draftActor, draft: true, rules: draftRules{checkOnly: true, admit: visit}}
+	m := &Minter{Actor: draftActor, draft: true, options: effectOptions{checkOnly: true, admit: visit}}
 	_, _ = op.Effect(m, none.Clone()) // any error recurs when the draft takes effect
 	visit.state = nil
 
-	if visit.parts && (a.Stranger || a.Stamps != nil) {
+	if visit.needsSecondPass && (a.Stranger || a.Stamps != nil) {
 		_, _ = op.Effect(m, state.Clone())
 	}
 }
@@ -332,21 +332,21 @@ func Admit[L Lattice[L]](draft, state L, a *Admission) {
 // empty state. That is enough for a struct with a Layout. Other types need a second pass, with a copy of the state.
 type admissionWalk struct {
 	*Admission
-	state any  // the whole state during the first pass; nil in the second
-	parts bool // the first pass encountered a part whose state it could not find
+	state           any  // the whole state during the first pass; nil in the second
+	needsSecondPass bool // the first pass encountered a part whose state it could not find
 }
 
 // admitOnly reports whether m belongs to an admissionWalk. If so, it checks the draft against own, or requests the second pass,
 // and the calling Effect must return without a delta.
 func admitOnly[L admitter[L]](draft, own L, m *Minter) bool {
-	if m == nil || m.rules.admit == nil {
+	if m == nil || m.options.admit == nil {
 		return false
 	}
 
-	if v := m.rules.admit; v.state == nil {
+	if v := m.options.admit; v.state == nil {
 		draft.admit(own, v.Admission)
 	} else {
-		v.parts = true
+		v.needsSecondPass = true
 	}
 
 	return true
@@ -358,7 +358,7 @@ func (l *Layout[S]) admit(draft, own *S, v *admissionWalk) {
 		var ok bool
 		own, ok = v.state.(*S)
 		if !ok {
-			v.parts = true
+			v.needsSecondPass = true
 			return
 		}
 	}

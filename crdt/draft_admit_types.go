@@ -16,7 +16,8 @@ import (
 //	checkRepeated  The first part of a LexPair repeats the rows of other actors. An untrusted writer must not raise them
 //	checkStamp     A write must be able to win, and an untrusted timestamp must not be far ahead
 //	refuseUnseen   Refuses a write that refers to changes which this state lacks. Another replica may admit it
-//	shouldDrop     Calls refuseUnseen if the dots' actor may still write (a.Member). Otherwise it is true after a few runs
+//	shouldDrop     Calls refuseUnseen if the dots' actor may still write (a.Member). Otherwise it is true once
+//	               the write has more than maxLost such runs of dots
 
 func (s *Set[E]) admit(state *Set[E], a *Admission) {
 	a.checkObserved(s.Context(), state.Context())
@@ -85,9 +86,9 @@ func (s *Set[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) (el
 // AdmitObserved is like [Set.AdmitObserved].
 func (s *RWSet[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) []string {
 	elements := s.inner().AdmitObserved(observed, rwEntryCodec(codec), a)
-	texts := rwEntryCodec(StringCodec[string]())
+	entryCodec := rwEntryCodec(StringCodec[string]())
 	for i, b := range elements {
-		entry, _ := texts.Decode([]byte(b)) // cannot fail: rwEntryCodec has encoded or decoded these bytes
+		entry, _ := entryCodec.Decode([]byte(b)) // cannot fail: rwEntryCodec has encoded or decoded these bytes
 		elements[i] = entry.e
 	}
 

@@ -51,7 +51,7 @@ type Naming struct {
 	// Found is set by Effect.
 	Found Findings
 
-	layoutDelta any // the delta that a Layout has just returned; see checkNaming
+	layoutDelta any // the delta that a Layout has just returned; see checkTranslatable
 }
 
 // Findings is what Effect has recorded about a device's change.
@@ -73,32 +73,32 @@ type Findings struct {
 	Err error
 }
 
-// Name makes the next Effect with m use the settings in n, and record its findings in n.Found. Call done after that Effect.
+// Name makes the next Effect with m use the settings in n, and record in n.Found what the change does. Call done after that Effect.
 func (m *Minter) Name(n *Naming) (done func()) {
-	m.rules.naming = n
+	m.options.deviceSettings = n
 	m.Next = max(m.Next, n.After)
 	n.Found.First = m.Next
 
 	return func() {
-		m.rules.naming = nil
+		m.options.deviceSettings = nil
 		n.Found.Last = m.Next
 	}
 }
 
-// naming returns the Naming that Name has set for m, or nil if there is none. m may be nil.
-func (m *Minter) naming() *Naming {
+// deviceSettings returns the Naming that Name has set for m, or nil if there is none. m may be nil.
+func (m *Minter) deviceSettings() *Naming {
 	if m == nil {
 		return nil
 	}
-	return m.rules.naming
+	return m.options.deviceSettings
 }
 
-// withdraws reports whether minted dots are dead immediately; see Naming.Withdraw.
-func (m *Minter) withdraws() bool { return m.naming() != nil && m.naming().Withdraw }
+// isUndo reports whether minted dots are dead immediately, so that the delta undoes the change; see Naming.Withdraw.
+func (m *Minter) isUndo() bool { return m.deviceSettings() != nil && m.deviceSettings().Withdraw }
 
-// noteRowAddition records in the findings that a change is an addition to a counter.
+// noteRowAddition records in Naming.Found that a change is an addition to a counter.
 func (m *Minter) noteRowAddition() {
-	if n := m.naming(); n != nil {
+	if n := m.deviceSettings(); n != nil {
 		n.Found.Rows = true
 	}
 }
@@ -106,7 +106,7 @@ func (m *Minter) noteRowAddition() {
 // requiresSilo records in Findings.Online why a device cannot make this change offline. It reports whether the change comes from
 // a device, in which case the calling Effect returns early.
 func (m *Minter) requiresSilo(reason string) bool {
-	n := m.naming()
+	n := m.deviceSettings()
 	if n != nil && n.Found.Online == "" {
 		n.Found.Online = reason
 	}
@@ -114,9 +114,9 @@ func (m *Minter) requiresSilo(reason string) bool {
 }
 
 // observesDevice reports whether the change comes from a device and the observed actor a also belongs to a device. If so, it
-// records this in the findings.
+// records this in Naming.Found.
 func (m *Minter) observesDevice(a Actor) bool {
-	n := m.naming()
+	n := m.deviceSettings()
 	if n == nil || !a.OnDevice() {
 		return false
 	}
@@ -198,7 +198,7 @@ func (op RegisterMapOp[K, V]) EffectAs(actor Actor, n *Naming) *RegisterMap[K, V
 
 	for _, u := range op.Update {
 		if r, ok := updateRecord(u.Record, u.Fields, n.stampFor(u.Timestamp, actor)); ok {
-			delta.write(nil, plain(u.Key), mapEntry[V]{stamp: r.stamp, history: r.history()})
+			delta.write(nil, canonical(u.Key), mapEntry[V]{stamp: r.stamp, history: r.history()})
 		}
 	}
 
@@ -241,11 +241,11 @@ func (op *SetOp[E]) Rename(renaming Renaming) {
 	}
 }
 
-// checkNaming checks that the Effect of a draft's type has obeyed m's Naming. The types of this package do, and so do
+// checkTranslatable checks that the Effect of a draft's type has obeyed m's Naming. The types of this package do, and so do
 // structs with a Layout. Any other type passes only if its delta is the same under two different actors. Otherwise the
 // change requires a silo.
-func checkNaming[L Lattice[L]](draft, delta L, m *Minter) {
-	n := m.naming()
+func checkTranslatable[L Lattice[L]](draft, delta L, m *Minter) {
+	n := m.deviceSettings()
 	t := reflect.TypeFor[L]()
 	if n == nil || any(delta) == n.layoutDelta || t.Kind() == reflect.Pointer && t.Elem().PkgPath() == reflect.TypeFor[Actor]().PkgPath() {
 		return

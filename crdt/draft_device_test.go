@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// findings returns what a naming finds out about a draft.
+// findings returns what Effect records in Naming.Found about a draft.
 func findings[L Lattice[L]](t *testing.T, draft, own L) Findings {
 	m := &Minter{Actor: FirstOpening + 1}
 	n := &Naming{}

@@ -10,9 +10,9 @@ import (
 // is the draft, m has the identity under which it takes effect, and own is the state that this actor stores for itself. The steps
 // are:
 //
-//  1. If m only inspects the draft (admitOnly, rules.walk), return without a delta.
+//  1. If m only inspects the draft (admitOnly, options.walk), return without a delta.
 //  2. Refuse changes under any actor other than draftActor (m.checkActor, m.checkRow). Only that actor knows which of its dots
-//     are unused and what its row contains. With rules.checkOnly, return here.
+//     are unused and what its row contains. With options.checkOnly, return here.
 //  3. Create the delta. Types with dots replace the draft's dots with fresh ones. Counters add the draft's row to the actor's
 //     row. Registers put the actor into the stamp.
 //
@@ -28,7 +28,7 @@ func setEffect[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 		return nil, nil
 	}
 
-	if w := m.rules.walk; w != nil {
+	if w := m.options.walk; w != nil {
 		s.closeGaps(w)
 		return nil, nil
 	}
@@ -43,7 +43,7 @@ func setEffect[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 		}
 	}
 
-	if m.rules.checkOnly {
+	if m.options.checkOnly {
 		return nil, nil
 	}
 
@@ -59,13 +59,13 @@ func setEffect[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 		}
 
 		live = append(live, dotElement[E]{d, k.v})
-		if !m.withdraws() {
+		if !m.isUndo() {
 			out.setRaw(d, k.raw)
 		}
 	}
 
 	order.By(live, func(a, b dotElement[E]) int { return a.dot.Compare(b.dot) }) // draftActor sorted last, but m's actor may not
-	if !m.withdraws() {
+	if !m.isUndo() {
 		out.live.setFlat(live)
 	}
 
@@ -78,7 +78,7 @@ func setEffect[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 // would be dead immediately.
 func checkObservedDots(c *Context, m *Minter) error {
 	for r := range c.Runs() {
-		if r.Actor == m.Actor && r.To > m.Next && !m.rules.checkOnly && m.Actor != BlockActor {
+		if r.Actor == m.Actor && r.To > m.Next && !m.options.checkOnly && m.Actor != BlockActor {
 			return &NotWritten{m.Actor}
 		}
 	}
@@ -93,8 +93,8 @@ func deltaContext(c, fresh *Context, m *Minter) (out Context) {
 	for r := range c.Runs() {
 		switch {
 		case r.Actor == draftActor: // fresh has the draft's dots that are still live
-		case m.naming() != nil:
-			m.naming().observe(fresh, r, m)
+		case m.deviceSettings() != nil:
+			m.deviceSettings().observe(fresh, r, m)
 		case r.Actor == BlockActor:
 			if translated, ok := m.translateTransactionRun(r); ok {
 				fresh.AddRun(translated)
@@ -156,7 +156,7 @@ func (m *ORMap[K, S]) Effect(minter *Minter, own *ORMap[K, S]) (*ORMap[K, S], er
 	}
 
 	minter.noteDependent(observesOthers(m.Context()))
-	if w := minter.rules.walk; w != nil {
+	if w := minter.options.walk; w != nil {
 		m.closeGaps(w)
 		return nil, nil
 	}
@@ -171,7 +171,7 @@ func (m *ORMap[K, S]) Effect(minter *Minter, own *ORMap[K, S]) (*ORMap[K, S], er
 		}
 	}
 
-	if minter.rules.checkOnly {
+	if minter.options.checkOnly {
 		return nil, nil
 	}
 
@@ -186,7 +186,7 @@ func (m *ORMap[K, S]) Effect(minter *Minter, own *ORMap[K, S]) (*ORMap[K, S], er
 			fresh.AddRun(Run{newDot.Actor, newDot.Counter, newDot.Counter})
 		}
 
-		if !minter.withdraws() {
+		if !minter.isUndo() {
 			out.store.Take(&m.store, d, newDot)
 		}
 	}
@@ -213,7 +213,7 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 		}
 	}
 
-	if m.rules.checkOnly {
+	if m.options.checkOnly {
 		return nil, nil
 	}
 
@@ -251,7 +251,7 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 		}
 	}
 
-	if m.rules.checkOnly {
+	if m.options.checkOnly {
 		return nil, nil
 	}
 
@@ -281,7 +281,7 @@ func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
 		}
 	}
 
-	if m.rules.checkOnly {
+	if m.options.checkOnly {
 		return nil, nil
 	}
 
@@ -320,7 +320,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 		return nil, nil
 	}
 
-	if err := c.checkActors(m, own); err != nil || m.rules.checkOnly {
+	if err := c.checkActors(m, own); err != nil || m.options.checkOnly {
 		return nil, err
 	}
 
@@ -329,10 +329,10 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 		total, observed := rowsOf(t)
 		if a == BlockActor { // resets the transaction's earlier additions, which are the latest in the row of m's actor
 			if observed.P > 0 {
-				delta.rows.raise(countKey{m.Actor, observedP}, own.rows.get(countKey{m.Actor, resetP}))
+				delta.rows.raise(countKey{m.Actor, observedP}, own.rows.get(countKey{m.Actor, totalP}))
 			}
 			if observed.N > 0 {
-				delta.rows.raise(countKey{m.Actor, observedN}, own.rows.get(countKey{m.Actor, resetN}))
+				delta.rows.raise(countKey{m.Actor, observedN}, own.rows.get(countKey{m.Actor, totalN}))
 			}
 
 			return true
@@ -351,8 +351,8 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 			}
 		}
 
-		add(resetP, total.P-min(total.P, observed.P))
-		add(resetN, total.N-min(total.N, observed.N))
+		add(totalP, total.P-min(total.P, observed.P))
+		add(totalN, total.N-min(total.N, observed.N))
 		return true
 	})
 
@@ -408,7 +408,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 	if slices.ContainsFunc(c.rowList(), spends) && m.requiresSilo("only a silo knows the rights to a bounded counter") {
 		return nil, nil
 	}
-	if err := c.checkActors(m, own); err != nil || m.rules.checkOnly {
+	if err := c.checkActors(m, own); err != nil || m.options.checkOnly {
 		return nil, err
 	}
 
@@ -459,7 +459,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 func (c *BoundedCounter) checkActors(m *Minter, own *BoundedCounter) error {
 	for _, r := range c.rowList() {
 		isTransfer := r.sub != 0 && r.sub != uint64(r.actor)
-		if isTransfer && r.actor != m.Actor && r.sub != uint64(draftActor) && !m.rules.checkOnly {
+		if isTransfer && r.actor != m.Actor && r.sub != uint64(draftActor) && !m.options.checkOnly {
 			continue
 		}
 		if err := m.checkRow(r.actor, r.n <= own.rowList().get(r.countKey)); err != nil {
@@ -497,8 +497,8 @@ func (r *Register[V]) Effect(m *Minter, own *Register[V]) (*Register[V], error) 
 		return nil, nil
 	}
 
-	s, err := r.stamp.withActor(m, m.rules.checkOnly && r.LessOrEqual(own))
-	if err != nil || m.rules.checkOnly {
+	s, err := r.stamp.withActor(m, m.options.checkOnly && r.LessOrEqual(own))
+	if err != nil || m.options.checkOnly {
 		return nil, err
 	}
 
@@ -513,11 +513,11 @@ func (s stamp) withActor(m *Minter, known bool) (stamp, error) {
 	switch {
 	case s.actor != draftActor:
 		return s, m.checkActor(s.actor, known)
-	case s.timestamp == DraftTime && !m.rules.checkOnly:
+	case s.timestamp == DraftTime && !m.options.checkOnly:
 		return s, errNotObserved
 	}
 
-	return m.naming().stampFor(s.timestamp, m.Actor), nil
+	return m.deviceSettings().stampFor(s.timestamp, m.Actor), nil
 }
 
 // Observe implements Observer. It does for each key what Register.Observe does.
@@ -554,7 +554,7 @@ func (m *RegisterMap[K, V]) Effect(minter *Minter, own *RegisterMap[K, V]) (_ *R
 		out.put(k, e)
 	}
 
-	if minter.rules.checkOnly {
+	if minter.options.checkOnly {
 		return nil, nil
 	}
 

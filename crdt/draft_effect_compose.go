@@ -46,7 +46,7 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 	ownA := own.a
 	ownB := own.b
 	firstMinter := *m
-	firstMinter.rules.inLexFirst = true
+	firstMinter.options.inLexFirst = true
 	a, err := effectPart(p.First(), &firstMinter, &ownA)
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 
 	m.Next = firstMinter.Next
 	m.clipped = firstMinter.clipped
-	if m.rules.checkOnly {
+	if m.options.checkOnly {
 		_, err = effectPart(p.Second(), m, &ownB)
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (m *GMap[K, L]) Effect(minter *Minter, own *GMap[K, L]) (*GMap[K, L], error
 
 	addsDotOnlyKey := false // own gets a new key for which it stores only dots
 	for k, ownValue := range stored.all {
-		if _, existed := own.entryMap().get(k); !existed && minter != nil && minter.rules.mintedDots != nil && !addsDotOnlyKey {
+		if _, existed := own.entryMap().get(k); !existed && minter != nil && minter.options.mintedDots != nil && !addsDotOnlyKey {
 			_, addsDotOnlyKey = onlyDots(ownValue)
 		}
 		own.put(k, ownValue)
@@ -162,12 +162,12 @@ func (l *Layout[S]) Observe(s, draft *S, now int64) *S {
 
 // Effect implements [Operation] for the struct.
 func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
-	if m != nil && m.rules.walk != nil {
-		return l.closeGaps(draft, m.rules.walk), nil
+	if m != nil && m.options.walk != nil {
+		return l.closeGaps(draft, m.options.walk), nil
 	}
 
-	if m != nil && m.rules.admit != nil {
-		l.admit(draft, own, m.rules.admit)
+	if m != nil && m.options.admit != nil {
+		l.admit(draft, own, m.options.admit)
 		return nil, nil
 	}
 
@@ -194,8 +194,8 @@ func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 	}
 
 	out = l.Delta(out)
-	if n := m.naming(); n != nil {
-		n.layoutDelta = out // tells checkNaming that a Layout has created the delta
+	if n := m.deviceSettings(); n != nil {
+		n.layoutDelta = out // tells checkTranslatable that a Layout has created the delta
 	}
 
 	return out, nil

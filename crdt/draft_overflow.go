@@ -27,7 +27,7 @@ func explainOverflow(err error) error {
 
 // Replay makes an [Effect] with m accept and refuse drafts as silos did in format 5 (see docs/formats.md), which had no
 // [ErrOverflow]. Silos use it, because a ledger's log must have the same result in every release.
-func (m *Minter) Replay() { m.rules.replay = true }
+func (m *Minter) Replay() { m.options.replay = true }
 
 // overflows reports whether the row belongs to a draft, and adding the amounts would overflow it.
 func (row CounterRow) overflows(actor Actor, amounts CounterRow) bool {

@@ -414,8 +414,8 @@ func TestRefusedDraftsLeaveNoTrace(t *testing.T) {
 
 	table := NewGMap(stringCodec(), NewBoundedCounter)
 	draft := NewGMap(stringCodec(), NewBoundedCounter)
-	draft.put(plain("a"), NewBoundedCounter().Inc(as.Actor, 3))
-	draft.put(plain("b"), spend(1))
+	draft.put(canonical("a"), NewBoundedCounter().Inc(as.Actor, 3))
+	draft.put(canonical("b"), spend(1))
 	refused("GMap", func(m *Minter) error { return effectError(draft, m, table) })
 	require.True(t, table.IsEmpty(), "%v", table)
 

@@ -29,7 +29,7 @@ func (m *Minter) Within(change uint64, before func(change uint64) (Minter, bool)
 		return
 	}
 
-	m.rules.transaction = &transactionDots{before}
+	m.options.transaction = &transactionDots{before}
 }
 
 // BlockDots is the maximum number of dots in one change of a transaction. The numbers that identify changes are multiples of it.
@@ -46,12 +46,12 @@ func (m *Minter) translateTransactionRun(r Run) (Run, bool) {
 	if m.Actor == BlockActor {
 		return r, true
 	}
-	if m.rules.transaction == nil {
+	if m.options.transaction == nil {
 		return Run{}, false
 	}
 
 	change := (r.From - 1) / BlockDots * BlockDots // the number of the change that has these dots
-	before, ok := m.rules.transaction.before(change)
+	before, ok := m.options.transaction.before(change)
 	return Run{m.Actor, before.Next + r.From - change, before.Next + r.To - change}, ok
 }
 
@@ -129,7 +129,7 @@ func Dependent[L Lattice[L]](draft L) bool {
 	if !draft.IsEmpty() {
 		if op, ok := any(draft).(Operation[L]); ok {
 			own := draft.Clone() // any state will do, because a check creates no delta
-			_, _ = op.Effect(&Minter{Actor: draftActor, rules: draftRules{checkOnly: true, inLexFirst: true, dependent: &dependent}}, own)
+			_, _ = op.Effect(&Minter{Actor: draftActor, options: effectOptions{checkOnly: true, inLexFirst: true, dependent: &dependent}}, own)
 		}
 	}
 
@@ -141,8 +141,8 @@ func (op ORMapOp[K, S]) Dependent() bool { return observesOthers(op.draft.Contex
 
 // noteDependent records that a part of the draft is dependent. It has an effect only during a call of Dependent.
 func (m *Minter) noteDependent(dependent bool) {
-	if dependent && m != nil && m.rules.dependent != nil {
-		*m.rules.dependent = true
+	if dependent && m != nil && m.options.dependent != nil {
+		*m.options.dependent = true
 	}
 }
 

@@ -88,7 +88,7 @@ func (m *GMap[K, L]) All() iter.Seq2[K, L] {
 // returns nil. A key that does not equal itself, such as NaN, causes a panic.
 func (m *GMap[K, L]) Update(k K, mutate func(L) L) *GMap[K, L] {
 	mustEqualItself(k)
-	key := plain(k) // never a variant (see keyMap) that another build wrote, because it is arbitrary which variants have arrived
+	key := canonical(k) // never a variant (see keyMap) that another build wrote, because it is arbitrary which variants have arrived
 	v, ok := m.entries.get(key)
 	if !ok {
 		if m.least == nil {

@@ -138,7 +138,7 @@ func TestHostileGMapsAreRefused(t *testing.T) {
 	t.Parallel()
 
 	m := seedCountersMap()
-	m.entries.plain["a"] = NewCounter()
+	m.entries.canonical["a"] = NewCounter()
 	_, err := decodeCounters(m.Append(nil, stringCodec(), counterCodec()))
 	require.ErrorContains(t, err, "without a value")
 

@@ -174,7 +174,7 @@ func (g *Graph[V]) isVisible(e graphItem[V]) bool {
 	return e.edge && g.items().Contains(e) && g.HasVertex(e.from) && g.HasVertex(e.to)
 }
 
-// Vertices yields the vertices, in the order of each one's oldest live dot. It also visits the edges.
+// Vertices yields the vertices, in the order of each one's oldest live dot. It scans the edges too, which adds to its cost.
 func (g *Graph[V]) Vertices() iter.Seq[V] {
 	return func(yield func(V) bool) {
 		for e := range g.items().All() {
@@ -185,8 +185,8 @@ func (g *Graph[V]) Vertices() iter.Seq[V] {
 	}
 }
 
-// Edges yields the edges whose ends are both in the graph, in the order of each one's oldest live dot. It also visits
-// the vertices.
+// Edges yields the edges whose ends are both in the graph, in the order of each one's oldest live dot. It scans
+// the vertices too, which adds to its cost.
 func (g *Graph[V]) Edges() iter.Seq[Edge[V]] {
 	return func(yield func(Edge[V]) bool) {
 		for e := range g.items().All() {

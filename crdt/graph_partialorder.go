@@ -10,7 +10,7 @@ import (
 )
 
 // The state of a PartialOrder is a grow-only set of facts: that an element was placed, or that it was removed. A removal is a
-// fact of its own, so no entry of the underlying set (type phases) is ever marked as removed. Join, Hash and Digest work on the
+// fact of its own, so no entry of the underlying set (twoPhaseState) is ever marked as removed. Join, Hash and Digest work on the
 // facts alone, and indexFact derives a graph from them for readers.
 
 // Position is a place in a [PartialOrder]: an element, the start or the end.
@@ -76,7 +76,7 @@ type orderFact[E comparable] struct {
 // Preguiça, Baquero, Zawirski, 2011): a two-phase set of elements and a grow-only set of edges. So removed elements
 // stay as tombstones.
 type PartialOrder[E comparable] struct {
-	facts phases[orderFact[E]]
+	facts twoPhaseState[orderFact[E]]
 	// These are derived from facts: the elements that were added, those that were removed, and the direct successors of
 	// each.
 	placed, removed map[E]struct{}
@@ -85,10 +85,10 @@ type PartialOrder[E comparable] struct {
 
 // NewPartialOrder returns an empty order. Hash, Digest and All use the codec.
 func NewPartialOrder[E comparable](elements Codec[E]) *PartialOrder[E] {
-	return &PartialOrder[E]{facts: phases[orderFact[E]]{codec: orderFactCodec(elements)}}
+	return &PartialOrder[E]{facts: twoPhaseState[orderFact[E]]{codec: orderFactCodec(elements)}}
 }
 
-func (o *PartialOrder[E]) inner() *phases[orderFact[E]] {
+func (o *PartialOrder[E]) inner() *twoPhaseState[orderFact[E]] {
 	if o == nil {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (o *PartialOrder[E]) inner() *phases[orderFact[E]] {
 }
 
 // orderOf returns the order that has these facts, or nil for nil.
-func orderOf[E comparable](facts *phases[orderFact[E]]) *PartialOrder[E] {
+func orderOf[E comparable](facts *twoPhaseState[orderFact[E]]) *PartialOrder[E] {
 	if facts == nil {
 		return nil
 	}
@@ -138,7 +138,7 @@ func (o *PartialOrder[E]) indexFact(fact preserved[orderFact[E]]) {
 
 func (o *PartialOrder[E]) addFact(f orderFact[E]) *PartialOrder[E] {
 	facts := o.facts.emptyLike()
-	facts.raise(plain(f), false)
+	facts.raise(canonical(f), false)
 	return o.Join(orderOf(facts))
 }
 
@@ -172,7 +172,7 @@ func (o *PartialOrder[E]) Remove(e E) (*PartialOrder[E], error) {
 	if !o.Contains(e) {
 		return nil, &MissingVertex[E]{e}
 	}
-	if o.facts.entries.nonPlain == nil {
+	if o.facts.entries.nonCanonical == nil {
 		return o.addFact(orderFact[E]{e: e, removed: true}), nil
 	}
 

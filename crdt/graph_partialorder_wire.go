@@ -63,7 +63,7 @@ func (o *PartialOrder[E]) EncodedSize(elements Codec[E]) int { return len(o.Appe
 
 // DecodePartialOrder decodes an order from all of b. Invalid input returns a *DecodeError.
 func DecodePartialOrder[E comparable](b []byte, elements Codec[E]) (*PartialOrder[E], error) {
-	facts, err := decodePhases(b, "PartialOrder", orderFactCodec(elements), false)
+	facts, err := decodeTwoPhaseState(b, "PartialOrder", orderFactCodec(elements), false)
 	if err == nil && meter.Counts(b) {
 		countIndexes(b, facts)
 	}
@@ -71,7 +71,7 @@ func DecodePartialOrder[E comparable](b []byte, elements Codec[E]) (*PartialOrde
 }
 
 // countIndexes reports to package meter the memory that orderOf allocates.
-func countIndexes[E comparable](b []byte, facts *phases[orderFact[E]]) {
+func countIndexes[E comparable](b []byte, facts *twoPhaseState[orderFact[E]]) {
 	var e E
 	elements, edges := 0, 0
 	meter.Take(b, 3, valueBytes)

@@ -42,14 +42,14 @@ func (e *RemovedForGood[T]) Error() string {
 //
 // It is the 2P2P-graph, specification 16 of "A comprehensive study of Convergent and Commutative Replicated Data
 // Types" (Shapiro, Preguiça, Baquero, Zawirski, 2011).
-type TwoPhaseGraph[V comparable] struct{ items phases[graphItem[V]] }
+type TwoPhaseGraph[V comparable] struct{ items twoPhaseState[graphItem[V]] }
 
 // NewTwoPhaseGraph returns an empty graph. Hash, Digest and the order of iteration use the codec.
 func NewTwoPhaseGraph[V comparable](vertices Codec[V]) *TwoPhaseGraph[V] {
-	return &TwoPhaseGraph[V]{phases[graphItem[V]]{codec: graphItemCodec(vertices)}}
+	return &TwoPhaseGraph[V]{twoPhaseState[graphItem[V]]{codec: graphItemCodec(vertices)}}
 }
 
-func (g *TwoPhaseGraph[V]) inner() *phases[graphItem[V]] {
+func (g *TwoPhaseGraph[V]) inner() *twoPhaseState[graphItem[V]] {
 	if g == nil {
 		return nil
 	}
@@ -148,7 +148,7 @@ func (g *TwoPhaseGraph[V]) Join(delta *TwoPhaseGraph[V]) *TwoPhaseGraph[V] {
 	return twoPhaseGraphOf(g.items.join(&delta.items))
 }
 
-func twoPhaseGraphOf[V comparable](items *phases[graphItem[V]]) *TwoPhaseGraph[V] {
+func twoPhaseGraphOf[V comparable](items *twoPhaseState[graphItem[V]]) *TwoPhaseGraph[V] {
 	if items == nil {
 		return nil
 	}
@@ -210,6 +210,6 @@ func (g *TwoPhaseGraph[V]) EncodedSize(vertices Codec[V]) int { return len(g.App
 
 // DecodeTwoPhaseGraph decodes a graph from all of b. Invalid input returns a *DecodeError.
 func DecodeTwoPhaseGraph[V comparable](b []byte, vertices Codec[V]) (*TwoPhaseGraph[V], error) {
-	items, err := decodePhases(b, "TwoPhaseGraph", graphItemCodec(vertices), true)
+	items, err := decodeTwoPhaseState(b, "TwoPhaseGraph", graphItemCodec(vertices), true)
 	return twoPhaseGraphOf(items), err
 }

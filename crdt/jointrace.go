@@ -8,7 +8,7 @@ package crdt
 // joined the delta. added may be nil. It may read the set, but not change it.
 func (s *GSet[E]) JoinTrace(delta *GSet[E], added func(E)) (novelty *GSet[E]) {
 	var wasPresent map[E]bool // elements that are already visible in the set: a new variant of one is not reported
-	if s.entries.nonPlain != nil || delta.inner().entryMap().nonPlain != nil {
+	if s.entries.nonCanonical != nil || delta.inner().entryMap().nonCanonical != nil {
 		wasPresent = map[E]bool{}
 		for e := range delta.inner().entryMap().all {
 			wasPresent[e.v] = s.Contains(e.v)

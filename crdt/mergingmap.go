@@ -7,10 +7,10 @@ import (
 )
 
 // This file connects the entries of a RegisterMap to the records of mergingmap_record.go, whose fields merge separately. "A Set"
-// is a write of a key's whole value (RegisterMap.Set), and a "plain map" is a RegisterMap that does not merge by field. An entry
-// holds the whole record as its value, so readers and JoinTrace need no special case. Only joins and encodings take it apart.
+// is a write of a key's whole value (RegisterMap.Set). An entry holds the whole record as its value, so readers and JoinTrace
+// need no special case. Only joins and encodings take it apart.
 
-// mergingVersion is the first field in the encoding of a merging map, so that a decoder of plain maps refuses it.
+// mergingVersion is the first field in the encoding of a merging map, so that DecodeRegisterMap refuses it.
 const mergingVersion = 2
 
 // NewMergingMap returns an empty map whose values, called records, merge by field. The codec must encode them as protobuf
@@ -21,7 +21,7 @@ const mergingVersion = 2
 // update has no effect once another Set or a removal has won. An update that arrives before its Set is kept until then.
 //
 // A record keeps one timestamp for each updated field, and drops the values that updates have replaced. Encode the map with
-// [MergingMapCodec], and do not join it with a plain map. It cannot be changed by drafts.
+// [MergingMapCodec], and do not join it with a map of [NewRegisterMap]. It cannot be changed by drafts.
 func NewMergingMap[K comparable, V any](keys Codec[K], values Codec[V]) *RegisterMap[K, V] {
 	return &RegisterMap[K, V]{keys: keys, values: values, merging: fieldMerger[V]{}}
 }
@@ -55,7 +55,7 @@ func SummarizeRecords(m *RegisterMap[string, string], trim func(value string) st
 			continue
 		}
 
-		e.value = plain(trim(e.value.v))
+		e.value = canonical(trim(e.value.v))
 		e.history = &recordHistory{hash: e.history.hash}
 		summary.put(k, e)
 	}
@@ -64,7 +64,7 @@ func SummarizeRecords(m *RegisterMap[string, string], trim func(value string) st
 }
 
 // merger has the operations of a merging map on entries that have a recordHistory. Only NewMergingMap and DecodeMergingMapOp
-// refer to its implementation, so a program with plain maps links none of that code.
+// refer to its implementation, so a program without merging maps links none of that code.
 type merger[V any] interface {
 	// join does the work of joinEntries.
 	join(values Codec[V], current, e mapEntry[V]) (joined, novelty mapEntry[V], changed bool)
@@ -146,7 +146,7 @@ func partOf[V any](e *mapEntry[V], r record) mapEntry[V] {
 }
 
 // joinEntries returns the join of two entries of one key, and the part of e that is new. changed is false if there is none.
-// merging is nil for a plain map.
+// merging is nil for a map that does not merge by field.
 func joinEntries[V any](merging merger[V], values Codec[V], current, e *mapEntry[V]) (joined, novelty mapEntry[V], changed bool) {
 	if merging == nil || current.history == nil && e.history == nil || current.stamp != e.stamp && !current.history.hasUpdates() && !e.history.hasUpdates() {
 		return *e, *e, compareEntries(values, e, current) > 0

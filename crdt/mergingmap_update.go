@@ -23,7 +23,7 @@ func stampUpdates[K comparable, V any](m *RegisterMap[K, V], updates []RegisterM
 	updates = slices.Clone(updates)
 	for i := range updates {
 		u := &updates[i]
-		if e, ok := m.entryMap().plain[u.Key]; ok && u.Timestamp != 0 && e.stamp.timestamp > u.Record.Timestamp {
+		if e, ok := m.entryMap().canonical[u.Key]; ok && u.Timestamp != 0 && e.stamp.timestamp > u.Record.Timestamp {
 			u.Record = (RecordID{Timestamp: e.stamp.timestamp})
 			if e.history != nil {
 				u.Record.Hash = e.history.hash

@@ -20,7 +20,7 @@ import (
 //
 // A dot is unseen, then live, then dead, as in a [Set], and Join takes the later of the two stages for each dot. It costs O(k ·
 // log n) for a delta of k dots and runs, times the depth of their values. Each live dot costs the memory of a map entry, of one
-// index entry from dot to key at each level, and of the value that the dot supports.
+// index entry from dot to key at each level, and of the value that the dot holds.
 //
 // The zero ORMap is empty and ready for use, and nil reads as empty. An ORMap is not safe for concurrent use while it is being
 // changed. Keys, elements and values are not copied. See "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018),

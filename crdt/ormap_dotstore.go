@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// DotStore is the state of a dot-based type without its causal context: the live dots, and the value that each of them holds
-// (supports). The values of an [ORMap] are dot stores, so values at any depth share the one context of the map.
+// DotStore is the state of a dot-based type without its causal context: the live dots, and the value that each of them holds.
+// The values of an [ORMap] are dot stores, so values at any depth share the one context of the map.
 //
 // To use your own type as a value of maps, give it these six methods and a Codec, which does not encode a context. S
 // is the pointer type itself. nil is the store without dots, and can be read. A store has no Join: the map decides
@@ -18,7 +18,7 @@ import (
 // which the map joins.
 //
 // The name and the idea come from "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018), section 7, where a causal
-// type is a dot store with a context. Here, the value that a dot supports never changes while the dot is live. So the dots alone
+// type is a dot store with a context. Here, the value that a dot holds never changes while the dot is live. So the dots alone
 // decide what to join, what is new, and what a digest must contain.
 type DotStore[S any] interface {
 	// New returns a store without dots. It is also called on nil.
@@ -27,11 +27,11 @@ type DotStore[S any] interface {
 	NumDots() int
 	// Dots yields each live dot once, in order. The store does not change meanwhile.
 	Dots() iter.Seq[Dot]
-	// Take copies the value that the dot d supports in src into this store, under the live dot newDot. d must be live in src, and
+	// Take copies the value that the dot d holds in src into this store, under the live dot newDot. d must be live in src, and
 	// newDot must not be live here. Except when a draft or an operation takes effect, newDot is equal to d. Take does not change
 	// src.
 	Take(src S, d, newDot Dot)
-	// Drop removes a live dot, and what it supports.
+	// Drop removes a live dot, and its value.
 	Drop(d Dot)
 	// String prints the value for logs.
 	String() string

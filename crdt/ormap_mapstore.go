@@ -67,8 +67,8 @@ func (s *MapStore[K, S]) Get(k K) (v S, ok bool) {
 		return v, false
 	}
 
-	if s.values.nonPlain == nil {
-		v, ok = s.values.plain[k]
+	if s.values.nonCanonical == nil {
+		v, ok = s.values.canonical[k]
 		return v, ok
 	}
 
@@ -132,7 +132,7 @@ func (s *MapStore[K, S]) Update(k K, f func(S) Change[S]) (c Change[*MapStore[K,
 	c.Context = inner.Context
 
 	if inner.Live.NumDots() > 0 {
-		c.Live = &MapStore[K, S]{values: keyMap[K, S]{plain: map[K]S{k: inner.Live}}}
+		c.Live = &MapStore[K, S]{values: keyMap[K, S]{canonical: map[K]S{k: inner.Live}}}
 		for d := range inner.Live.Dots() {
 			putDot(&c.Live.keys.live, d, k)
 		}

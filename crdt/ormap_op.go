@@ -31,7 +31,7 @@ func (op ORMapOp[K, S]) Effect(m *Minter) *ORMap[K, S] {
 	var fresh Context
 	for d := range op.draft.store.Dots() {
 		newDot := m.Mint()
-		if !m.withdraws() {
+		if !m.isUndo() {
 			out.store.Take(&op.draft.store, d, newDot)
 		}
 		fresh.push(Run{newDot.Actor, newDot.Counter, newDot.Counter})

@@ -40,7 +40,7 @@ func jsonOf(t *testing.T, v any) string {
 // requireSoundMap checks that a map's index by dot and its values tell the same.
 func requireSoundMap[K comparable, S DotStore[S]](t require.TestingT, s *MapStore[K, S]) {
 	n := 0
-	for k, v := range s.values.plain {
+	for k, v := range s.values.canonical {
 		require.Positive(t, v.NumDots())
 		var last Dot
 		for d := range v.Dots() {
@@ -444,12 +444,12 @@ func TestHostileMapsAreRefused(t *testing.T) {
 	a := &tagMap{}
 	a.Update("k", addTags(m, "x"))
 	other := a.Clone()
-	other.store.values.plain["l"] = a.store.values.plain["k"]
+	other.store.values.canonical["l"] = a.store.values.canonical["k"]
 	_, err := DecodeORMap(other.Append(nil, keys, values), keys, values)
 	require.ErrorContains(t, err, "two places")
 
 	other = a.Clone()
-	other.store.values.plain["k"] = &SetStore[string]{}
+	other.store.values.canonical["k"] = &SetStore[string]{}
 	_, err = DecodeORMap(other.Append(nil, keys, values), keys, values)
 	require.ErrorContains(t, err, "without dots")
 

@@ -125,7 +125,7 @@ func (s *ValueStore[V]) Set(m *Minter, v V) Change[*ValueStore[V]] {
 	d := m.Mint()
 	c.Context.Add(d)
 	c.Live = &ValueStore[V]{}
-	c.Live.dots.put(d, plain(v))
+	c.Live.dots.put(d, canonical(v))
 
 	return c
 }

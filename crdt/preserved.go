@@ -32,14 +32,15 @@ func (w *rawBytes) equal(o *rawBytes) bool {
 }
 
 // preserved is a decoded value v. If this build would not encode v to the bytes that it was read from, raw has those bytes.
-// Otherwise raw is nil, and the value is called plain. If this build cannot decode the bytes, v is zero, and the value is called
-// hidden.
+// Otherwise the bytes are canonical for this build, and raw is nil. If this build cannot decode the bytes, v is zero, and the
+// value is hidden from readers.
 type preserved[V any] struct {
 	v   V
 	raw *rawBytes
 }
 
-func plain[V any](v V) preserved[V] { return preserved[V]{v: v} }
+// canonical wraps a value that this build encodes to the bytes that its writer produced, so it needs no raw bytes.
+func canonical[V any](v V) preserved[V] { return preserved[V]{v: v} }
 
 func (k preserved[V]) append(b []byte, codec Codec[V]) []byte {
 	if k.raw != nil {
@@ -72,7 +73,7 @@ func decodePreserved[V any](codec Codec[V], raw []byte) (preserved[V], error) {
 	case err != nil:
 		return preserved[V]{}, err
 	case codec.Append == nil:
-		return plain(v), nil
+		return canonical(v), nil
 	}
 
 	buffer := scratch.Get().(*[]byte)
@@ -85,7 +86,7 @@ func decodePreserved[V any](codec Codec[V], raw []byte) (preserved[V], error) {
 
 	scratch.Put(buffer)
 	if same {
-		return plain(v), nil
+		return canonical(v), nil
 	}
 
 	meter.Take(raw, 1, 2*rawEntryBytes)
@@ -174,7 +175,7 @@ func compareCompleteness(a, b []byte) int {
 }
 
 // compareValues orders two values that have the same stamp, by their bytes. A value should win over a copy of itself that has
-// lost an added field. Plain byte order would not ensure this if a nested length takes two bytes. So values of 128 bytes or more
+// lost an added field. Byte order alone would not ensure this if a nested length takes two bytes. So values of 128 bytes or more
 // are ordered by their lengths first.
 func compareValues[V any](codec Codec[V], a, b preserved[V]) int {
 	mustHaveCodec(codec)

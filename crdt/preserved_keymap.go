@@ -11,12 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// keyMap is the map inside RegisterMap, GMap, MapStore and phases. It distinguishes keys by their bytes, so that all builds agree
-// on the entries; see preserved.go. Another build may write keys that differ only in fields which this build lacks. Such keys decode
-// to the same K, and are the variants of that K. The zero keyMap is empty.
+// keyMap is the map inside RegisterMap, GMap, MapStore and twoPhaseState. It distinguishes keys by their bytes, so that all
+// builds agree on the entries; see preserved.go. Another build may write keys that differ only in fields which this build lacks.
+// Such keys decode to the same K, and are the variants of that K. The zero keyMap is empty.
 type keyMap[K comparable, V any] struct {
-	plain    map[K]V              // the keys that this build re-encodes to the same bytes
-	nonPlain *preservedKeys[K, V] // nil while all keys are plain
+	canonical    map[K]V              // the keys that this build re-encodes to the same bytes
+	nonCanonical *preservedKeys[K, V] // nil while all keys are canonical
 }
 
 // preservedKeys holds the entries whose keys have preserved raw bytes.
@@ -32,19 +32,19 @@ type preservedEntry[K comparable, V any] struct {
 
 // size returns the number of entries.
 func (m keyMap[K, V]) size() int {
-	if m.nonPlain == nil {
-		return len(m.plain)
+	if m.nonCanonical == nil {
+		return len(m.canonical)
 	}
-	return len(m.plain) + len(m.nonPlain.entries)
+	return len(m.canonical) + len(m.nonCanonical.entries)
 }
 
 func (m keyMap[K, V]) get(k preserved[K]) (v V, ok bool) {
 	switch {
 	case k.raw == nil:
-		v, ok = m.plain[k.v]
-	case m.nonPlain != nil:
+		v, ok = m.canonical[k.v]
+	case m.nonCanonical != nil:
 		var e preservedEntry[K, V]
-		e, ok = m.nonPlain.entries[k.raw.bytes]
+		e, ok = m.nonCanonical.entries[k.raw.bytes]
 		v = e.value
 	}
 
@@ -55,11 +55,11 @@ func (m keyMap[K, V]) get(k preserved[K]) (v V, ok bool) {
 func (m keyMap[K, V]) meterEntry(b []byte, k preserved[K]) {
 	var v V
 	if k.raw == nil {
-		meter.Entry(b, len(m.plain), unsafe.Sizeof(k.v), unsafe.Sizeof(v))
+		meter.Entry(b, len(m.canonical), unsafe.Sizeof(k.v), unsafe.Sizeof(v))
 		return
 	}
 
-	others := m.size() - len(m.plain)
+	others := m.size() - len(m.canonical)
 	meter.Entry(b, others, unsafe.Sizeof(""), unsafe.Sizeof(preservedEntry[K, V]{}))
 	meter.Entry(b, others, unsafe.Sizeof(k.v), unsafe.Sizeof([]string{}))
 }
@@ -69,25 +69,25 @@ const manyKeys = 1 << 10
 
 // preallocate reserves capacity for n keys if the map is still empty and n is large.
 func (m *keyMap[K, V]) preallocate(n int) {
-	if n >= manyKeys && len(m.plain) == 0 {
-		m.plain = make(map[K]V, n)
+	if n >= manyKeys && len(m.canonical) == 0 {
+		m.canonical = make(map[K]V, n)
 	}
 }
 
 func (m *keyMap[K, V]) put(k preserved[K], v V) {
 	if k.raw == nil {
-		if m.plain == nil {
-			m.plain = make(map[K]V)
+		if m.canonical == nil {
+			m.canonical = make(map[K]V)
 		}
-		m.plain[k.v] = v
+		m.canonical[k.v] = v
 		return
 	}
 
-	if m.nonPlain == nil {
-		m.nonPlain = &preservedKeys[K, V]{map[string]preservedEntry[K, V]{}, map[K][]string{}}
+	if m.nonCanonical == nil {
+		m.nonCanonical = &preservedKeys[K, V]{map[string]preservedEntry[K, V]{}, map[K][]string{}}
 	}
 
-	f := m.nonPlain
+	f := m.nonCanonical
 	f.entries[k.raw.bytes] = preservedEntry[K, V]{k, v}
 	if index, found := slices.BinarySearch(f.variants[k.v], k.raw.bytes); !found && !k.raw.hidden {
 		f.variants[k.v] = slices.Insert(f.variants[k.v], index, k.raw.bytes)
@@ -95,9 +95,9 @@ func (m *keyMap[K, V]) put(k preserved[K], v V) {
 }
 
 func (m *keyMap[K, V]) delete(k preserved[K]) {
-	f := m.nonPlain
+	f := m.nonCanonical
 	if k.raw == nil {
-		delete(m.plain, k.v)
+		delete(m.canonical, k.v)
 	}
 
 	if k.raw == nil || f == nil {
@@ -113,20 +113,20 @@ func (m *keyMap[K, V]) delete(k preserved[K]) {
 	}
 
 	if len(f.entries) == 0 {
-		m.nonPlain = nil
+		m.nonCanonical = nil
 	}
 }
 
 // all yields every entry, hidden ones too, in unspecified order.
 func (m keyMap[K, V]) all(yield func(preserved[K], V) bool) {
-	for k, v := range m.plain {
-		if !yield(plain(k), v) {
+	for k, v := range m.canonical {
+		if !yield(canonical(k), v) {
 			return
 		}
 	}
 
-	if m.nonPlain != nil {
-		for _, e := range m.nonPlain.entries {
+	if m.nonCanonical != nil {
+		for _, e := range m.nonCanonical.entries {
 			if !yield(e.key, e.value) {
 				return
 			}
@@ -134,29 +134,29 @@ func (m keyMap[K, V]) all(yield func(preserved[K], V) bool) {
 	}
 }
 
-// variants yields the entries whose keys this build reads as k: the plain one first, then by their bytes.
+// variants yields the entries whose keys this build reads as k: the canonical one first, then by their bytes.
 func (m keyMap[K, V]) variants(k K) iter.Seq2[preserved[K], V] {
 	return func(yield func(preserved[K], V) bool) {
-		if v, ok := m.plain[k]; ok && !yield(plain(k), v) || m.nonPlain == nil {
+		if v, ok := m.canonical[k]; ok && !yield(canonical(k), v) || m.nonCanonical == nil {
 			return
 		}
 
-		for _, b := range m.nonPlain.variants[k] {
-			if e := m.nonPlain.entries[b]; !yield(e.key, e.value) {
+		for _, b := range m.nonCanonical.variants[k] {
+			if e := m.nonCanonical.entries[b]; !yield(e.key, e.value) {
 				return
 			}
 		}
 	}
 }
 
-// first returns the first variant of k, or the plain key if there is none.
+// first returns the first variant of k, or the canonical key if there is none.
 func (m keyMap[K, V]) first(k K) (key preserved[K], v V, ok bool) {
-	v, ok = m.plain[k]
-	if ok || m.nonPlain == nil || len(m.nonPlain.variants[k]) == 0 {
-		return plain(k), v, ok
+	v, ok = m.canonical[k]
+	if ok || m.nonCanonical == nil || len(m.nonCanonical.variants[k]) == 0 {
+		return canonical(k), v, ok
 	}
 
-	e := m.nonPlain.entries[m.nonPlain.variants[k][0]]
+	e := m.nonCanonical.entries[m.nonCanonical.variants[k][0]]
 	return e.key, e.value, true
 }
 
@@ -170,18 +170,18 @@ func (m keyMap[K, V]) isFirstVariant(k preserved[K]) bool {
 	return first.raw.equal(k.raw)
 }
 
-// keysWithVariants yields each K that has a variant that is not plain.
+// keysWithVariants yields each K that has a variant that is not canonical.
 func (m keyMap[K, V]) keysWithVariants(yield func(K) bool) {
-	if m.nonPlain != nil {
-		maps.Keys(m.nonPlain.variants)(yield)
+	if m.nonCanonical != nil {
+		maps.Keys(m.nonCanonical.variants)(yield)
 	}
 }
 
-// len returns the number of distinct K. It costs O(keys that are not plain).
+// len returns the number of distinct K. It costs O(keys that are not canonical).
 func (m keyMap[K, V]) len() int {
-	n := len(m.plain)
+	n := len(m.canonical)
 	for k := range m.keysWithVariants {
-		_, alsoPlain := m.plain[k]
+		_, alsoPlain := m.canonical[k]
 		n += boolInt(!alsoPlain)
 	}
 
@@ -190,9 +190,9 @@ func (m keyMap[K, V]) len() int {
 
 // clone returns a copy that shares the values.
 func (m keyMap[K, V]) clone() keyMap[K, V] {
-	c := keyMap[K, V]{plain: maps.Clone(m.plain)}
-	if m.nonPlain != nil {
-		for _, e := range m.nonPlain.entries {
+	c := keyMap[K, V]{canonical: maps.Clone(m.canonical)}
+	if m.nonCanonical != nil {
+		for _, e := range m.nonCanonical.entries {
 			c.put(e.key, e.value)
 		}
 	}

@@ -78,7 +78,7 @@ func (r *Register[V]) Actor() Actor {
 
 // Set writes v and returns the delta. If the register holds a later write, that write stays, and the delta is nil.
 func (r *Register[V]) Set(ts int64, actor Actor, v V) *Register[V] {
-	return r.Join(&Register[V]{codec: r.codec, set: true, stamp: stamp{ts, actor}, value: plain(v)})
+	return r.Join(&Register[V]{codec: r.codec, set: true, stamp: stamp{ts, actor}, value: canonical(v)})
 }
 
 // compare orders states. It encodes values only when the stamps are equal.
@@ -305,7 +305,7 @@ func (r *Register[V]) Prepare(op RegisterOp[V], now int64) RegisterOp[V] {
 
 // Effect returns the delta. It needs no state.
 func (op RegisterOp[V]) Effect(actor Actor) *Register[V] {
-	return &Register[V]{codec: op.codec, set: true, stamp: stamp{op.Timestamp, actor}, value: plain(op.Value)}
+	return &Register[V]{codec: op.codec, set: true, stamp: stamp{op.Timestamp, actor}, value: canonical(op.Value)}
 }
 
 // AppendRegisterOp appends the encoding of op, message RegisterOp of crdt.proto.

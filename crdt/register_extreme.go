@@ -68,7 +68,7 @@ func (x *extreme[V]) join(delta *extreme[V], direction int) *extreme[V] {
 
 // write returns the delta of writing v.
 func (x *extreme[V]) write(v V) *extreme[V] {
-	return &extreme[V]{codec: x.codec, order: x.order, set: true, value: plain(v)}
+	return &extreme[V]{codec: x.codec, order: x.order, set: true, value: canonical(v)}
 }
 
 func (x *extreme[V]) get() (v V, ok bool) {

@@ -72,14 +72,14 @@ func (x *IVar[V]) InConflict() bool { return x.is(ivarConflict) }
 // Set writes v and returns the delta, or nil if the variable already holds v. If it holds another value or is in
 // conflict, Set changes nothing and returns *IVarConflict.
 func (x *IVar[V]) Set(v V) (*IVar[V], error) {
-	delta := &IVar[V]{codec: x.codec, state: ivarAssigned, value: plain(v)}
+	delta := &IVar[V]{codec: x.codec, state: ivarAssigned, value: canonical(v)}
 	switch {
 	case x.is(ivarConflict):
 		return nil, &IVarConflict{}
 	case x.is(ivarEmpty):
 		return x.Join(delta), nil
 	// Compare the values as this build reads them, without fields that only another build has.
-	case x.value.raw.hides() || compareValues(x.codec, plain(x.value.v), delta.value) != 0:
+	case x.value.raw.hides() || compareValues(x.codec, canonical(x.value.v), delta.value) != 0:
 		return nil, &IVarConflict{Held: fmt.Sprint(x.value.v), Written: fmt.Sprint(v)}
 	}
 

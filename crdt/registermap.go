@@ -38,7 +38,7 @@ type RegisterMap[K comparable, V any] struct {
 	keys       Codec[K]
 	values     Codec[V]
 	entries    keyMap[K, mapEntry[V]]
-	numVisible int       // the number of visible entries in entries.plain
+	numVisible int       // the number of visible entries in entries.canonical
 	merging    merger[V] // nil unless the map is from NewMergingMap
 }
 
@@ -56,8 +56,8 @@ func (m *RegisterMap[K, V]) Get(k K) (v V, ok bool) {
 // winner returns the entry that determines the visible value of k.
 func (m *RegisterMap[K, V]) winner(k K) mapEntry[V] {
 	all := m.entryMap()
-	e := all.plain[k]
-	if all.nonPlain != nil { // k may have variants: the latest write among those that are not removed wins
+	e := all.canonical[k]
+	if all.nonCanonical != nil { // k may have variants: the latest write among those that are not removed wins
 		for _, other := range all.variants(k) {
 			if other.live && (!e.live || compareEntries(m.values, &other, &e) > 0) {
 				e = other
@@ -104,7 +104,7 @@ func (m *RegisterMap[K, V]) Len() int {
 	n := m.numVisible
 	for k := range m.entries.keysWithVariants {
 		_, visible := m.Get(k)
-		e := m.entries.plain[k]
+		e := m.entries.canonical[k]
 		n += boolInt(visible) - boolInt(e.isVisible())
 	}
 
@@ -168,7 +168,7 @@ func (m *RegisterMap[K, V]) singleton(k preserved[K], e mapEntry[V]) *RegisterMa
 
 // newEntry returns the entry for a Set. prepared is the Set's timestamp before any adjustment by the ledger.
 func (m *RegisterMap[K, V]) newEntry(s stamp, prepared int64, v V) mapEntry[V] {
-	e := mapEntry[V]{stamp: s, live: true, value: plain(v)}
+	e := mapEntry[V]{stamp: s, live: true, value: canonical(v)}
 	if m.merging != nil {
 		e.history = &recordHistory{hash: hashOfSet(prepared, m.values.Append(nil, v))}
 	}
@@ -177,7 +177,7 @@ func (m *RegisterMap[K, V]) newEntry(s stamp, prepared int64, v V) mapEntry[V] {
 
 func (m *RegisterMap[K, V]) put(k preserved[K], e mapEntry[V]) {
 	if k.raw == nil {
-		old := m.entries.plain[k.v]
+		old := m.entries.canonical[k.v]
 		m.numVisible += boolInt(e.isVisible()) - boolInt(old.isVisible())
 	}
 	m.entries.put(k, e)
@@ -197,14 +197,14 @@ func compareEntries[V any](codec Codec[V], a, b *mapEntry[V]) int {
 
 // Set writes k and returns the delta. If the map holds a later write of k, that write stays, and the delta is nil.
 func (m *RegisterMap[K, V]) Set(ts int64, actor Actor, k K, v V) *RegisterMap[K, V] {
-	return m.write(nil, plain(k), m.newEntry(stamp{ts, actor}, ts, v))
+	return m.write(nil, canonical(k), m.newEntry(stamp{ts, actor}, ts, v))
 }
 
 // Remove writes a tombstone for k, even if k is not in the map, and returns the delta. If the map holds a later write
 // of k, that write stays, and the delta is nil.
 func (m *RegisterMap[K, V]) Remove(ts int64, actor Actor, k K) *RegisterMap[K, V] {
 	tombstone := mapEntry[V]{stamp: stamp{ts, actor}}
-	delta := m.write(nil, plain(k), tombstone)
+	delta := m.write(nil, canonical(k), tombstone)
 	for variant, e := range m.entries.variants(k) {
 		if e.live {
 			delta = m.write(delta, variant, tombstone)
@@ -246,7 +246,7 @@ func (m *RegisterMap[K, V]) Join(delta *RegisterMap[K, V]) *RegisterMap[K, V] {
 	}
 
 	var novelty *RegisterMap[K, V]
-	if n := len(delta.entries.plain); n >= manyKeys && m.IsEmpty() { // All entries will win.
+	if n := len(delta.entries.canonical); n >= manyKeys && m.IsEmpty() { // All entries will win.
 		novelty = m.emptyLike()
 		m.entries.preallocate(n)
 		novelty.entries.preallocate(n)
@@ -327,7 +327,7 @@ func (m *RegisterMap[K, V]) Encoded(keys Codec[K], values Codec[V], matches ...s
 		if e.live {
 			encoded.value.v = string(e.value.append(nil, values))
 		}
-		out.put(plain(string(k.append(nil, keys))), encoded)
+		out.put(canonical(string(k.append(nil, keys))), encoded)
 	}
 
 	return out

@@ -82,8 +82,8 @@ func (op RegisterMapOp[K, V]) Effect(actor Actor) *RegisterMap[K, V] { return op
 // putLater stores e unless the key has a later stamp. With equal stamps, which occur only in an operation that was not prepared,
 // the entry that is stored last wins.
 func (m *RegisterMap[K, V]) putLater(k K, e mapEntry[V]) {
-	if old, ok := m.entries.plain[k]; !ok || old.stamp.compare(e.stamp) <= 0 {
-		m.put(plain(k), e)
+	if old, ok := m.entries.canonical[k]; !ok || old.stamp.compare(e.stamp) <= 0 {
+		m.put(canonical(k), e)
 	}
 }
 

@@ -40,7 +40,7 @@ type element[E any] interface {
 	hashBlockSize() uint64
 	// appendHashed appends the bytes that are hashed. They are never a prefix of another element's.
 	appendHashed(b []byte) []byte
-	// movedElement returns the id of the MovableList element that has moved to this place, or zero.
+	// movedElement returns the id of the MovableList element that has moved to this id, or zero.
 	movedElement() Dot
 	// updateVisibility notifies the index that the ids r have received their place or their elements, or are about to lose their
 	// elements.

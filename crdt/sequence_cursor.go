@@ -9,7 +9,7 @@ import (
 // Cursor is a position in a [Text] or a list that stays attached to its character while others edit. It has the same meaning at
 // every replica, even after the character is deleted. The zero Cursor is the start, and Cursor{Before: true} is the end.
 type Cursor struct {
-	// ID identifies the character, or the place in a list.
+	// ID identifies the character, or in a list the id at which an element is visible.
 	ID Dot
 	// Before reports whether the cursor is before the character. Otherwise it is after the character.
 	Before bool

@@ -4,7 +4,7 @@ import "fmt"
 
 // This file creates and checks the deltas of texts and lists. Prepare and similar methods get an editBuilder from edit, record
 // deletions and insertions in it, and call finish, which gives the insertions their ids. Later, admit checks such a delta against
-// a replica's state, and effect checks its signature (sequence_pen.go).
+// a replica's state, and effect checks its signature (sequence_idgen.go).
 
 // BadEdit is the error for an invalid edit of a [Text] or a list. Nothing has changed.
 type BadEdit struct {

@@ -125,10 +125,10 @@ func (f *forest) prevSibling(d Dot, a anchor) Dot {
 // numbers of left and right edges on the path to it; see positionIndex.
 type segment struct {
 	Run
-	left     int32
-	right    depth
-	rank     int // 1 + the index of its run
-	children int // the index in byParent of its first child that walk has not visited
+	left      int32
+	right     depth
+	runNumber int // 1 + the index of its run
+	children  int // the index in byParent of its first child that walk has not visited
 }
 
 // walk yields top and all its descendants, in reading order. top must have no place in the forest, so the walk encounters no

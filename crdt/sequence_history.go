@@ -174,7 +174,7 @@ func (e *editBuilder[E]) mayMoveBack(id Dot, step *sequence[E]) bool {
 	if id.IsZero() || step.live.at(id) != nil {
 		return true
 	}
-	if w := e.state.positionIndex().moved[id]; w != nil && !w.places.ids().LessOrEqual(step.dead.ids()) {
+	if w := e.state.positionIndex().moved[id]; w != nil && !w.moves.ids().LessOrEqual(step.dead.ids()) {
 		return false
 	}
 

@@ -61,9 +61,9 @@ func (s *sequence[E]) newPositionIndex() *positionIndex {
 	byID := make([]struct{ from, to nodeID }, segments)
 	rooted := make([]bool, s.places.n+1)
 	o.initial.walk(Dot{}, func(b segment) {
-		leafRange := &byID[b.rank+b.children] // rank is 1 + the index of the run, and children the index of the next child
+		leafRange := &byID[b.runNumber+b.children] // runNumber is 1 + the index of the run, and children the index of the next child
 		leafRange.from = nodeID(len(o.nodes))
-		rooted[b.rank] = true
+		rooted[b.runNumber] = true
 
 		for b.To-b.From >= leafBits {
 			chunk := s.live.firstOverlap(Run{b.Actor, b.From + leafBits, b.To})

@@ -147,8 +147,8 @@ func (x items) moved(delta items) []string {
 	var ids []Dot
 
 	// d has the items that the delta inserts, and its inverse has the items that the delta deletes.
-	for _, places := range []*sequence[listItem]{d, s.inverse(d)} {
-		for _, i := range places.contents {
+	for _, changed := range []*sequence[listItem]{d, s.inverse(d)} {
+		for _, i := range changed.contents {
 			ids = append(ids, i.element)
 		}
 	}
@@ -178,8 +178,8 @@ func (x items) shape() Shape[string] {
 	return shapeWith(sequenceIn(x), contents)
 }
 
-func (x items) reach(draft items) Reach {
-	return sequenceIn(x).reach(sequenceIn(draft), func(i listItem) bool { return i.hidden })
+func (x items) summarize(draft items) Reach {
+	return sequenceIn(x).summarize(sequenceIn(draft), func(i listItem) bool { return i.hidden })
 }
 
 // prepare returns the delta of a splice. It fails with encodeErr, the error from encoding the inserted values, if that is not

@@ -25,7 +25,7 @@ type listItem struct {
 
 // moveState is the state that a positionIndex keeps for an element that has been moved.
 type moveState struct {
-	places    spans[struct{}] // the ids of its live moves, if they are reachable
+	moves     spans[struct{}] // the ids of its live moves, if they are reachable
 	visibleAt Dot             // the id at which readers see it, or zero if it is not visible
 }
 
@@ -89,9 +89,9 @@ func (listItem) updateVisibility(o *positionIndex, live *spans[[]listItem], r Ru
 		}
 
 		if isMove && visible {
-			state.places.insert(d.run(), struct{}{})
+			state.moves.insert(d.run(), struct{}{})
 		} else if isMove {
-			state.places.remove(d)
+			state.moves.remove(d)
 		}
 
 		if !visible && (!isMove || state.visibleAt == d) {
@@ -112,8 +112,8 @@ func (listItem) resolveMoves(o *positionIndex, live *spans[[]listItem]) {
 		}
 
 		target := id
-		if state.places.n > 0 {
-			target = state.places.last().head()
+		if state.moves.n > 0 {
+			target = state.moves.last().head()
 		} else {
 			delete(o.moved, id)
 		}
@@ -142,10 +142,10 @@ func (w *moveState) showAt(o *positionIndex, d Dot) {
 	}
 }
 
-// deleteMoves deletes the places to which an element has been moved.
+// deleteMoves deletes the ids of the live moves of an element.
 func (e *editBuilder[E]) deleteMoves(id Dot) {
 	if w := e.state.positionIndex().moved[id]; w != nil {
-		for p := range w.places.all {
+		for p := range w.moves.all {
 			e.delta.markDead(p.Run)
 		}
 	}

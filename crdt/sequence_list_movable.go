@@ -5,7 +5,8 @@ import "iter"
 // MovableList is a [List] whose elements can be moved. An element keeps its id when it moves. If several writers move it at
 // the same time, it ends up at one of these positions, once. A deletion wins over a concurrent move.
 //
-// Each move leaves a few bytes in the state. Cursors and the method IDs refer to places, which do not move with their elements.
+// Each move leaves a few bytes in the state. Cursors and the method IDs refer to the id at which an element is currently visible.
+// That id stays behind when the element moves.
 type MovableList[T any] List[T]
 
 // NewMovableList returns an empty list.

@@ -16,11 +16,11 @@ type Placement struct {
 	Left   bool
 }
 
-// Content holds either consecutive characters of a text, starting at ID, or the content of one place in a list.
+// Content holds either consecutive characters of a text, starting at ID, or the content of one id in a list.
 type Content[V any] struct {
 	ID    Dot
 	Value V
-	// Moved is the element that has moved to this place, which then has no Value. It is zero otherwise.
+	// Moved is the element that has moved to this id, which then has no Value. It is zero otherwise.
 	Moved Dot
 }
 

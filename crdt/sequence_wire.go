@@ -15,13 +15,13 @@ import (
 // handle those. The live ids are usually not encoded, because they are the ids that are placed and not deleted. The decoder
 // refuses every form but the canonical one.
 
-// The fields of message Sequence. filledField lists the live ids, which are those that hold an element.
+// The fields of message Sequence. liveField ("filled" in crdt.proto) lists the live ids, which are those that hold an element.
 const (
 	signatureField protowire.Number = iota + 2
 	writersField
 	placesField
 	deletedField
-	filledField
+	liveField
 	textField
 	movesField
 	valuesField
@@ -54,7 +54,7 @@ func (s *sequence[E]) appendHead(b []byte) []byte {
 		b = appendIDs(b, deletedField, s.dead.ids())
 	}
 	if s.numLive > 0 && !s.liveIsImplied() {
-		b = appendIDs(b, filledField, s.live.ids())
+		b = appendIDs(b, liveField, s.live.ids())
 	}
 
 	return b
@@ -132,8 +132,8 @@ func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
 // sequenceReader reads message Sequence.
 type sequenceReader[E element[E]] struct {
 	reader
-	s               *sequence[E]
-	filled, deleted Context // the ids of filledField and deletedField. filled is empty if the live ids follow from the rest
+	s                *sequence[E]
+	liveIDs, deleted Context // the ids of liveField and deletedField. liveIDs is empty if the live ids follow from the rest
 }
 
 func readSequence[E element[E]](b []byte) sequenceReader[E] {
@@ -171,8 +171,8 @@ func (r *sequenceReader[E]) readHeadField() {
 			countSpan(r.b, &r.s.dead)
 			r.s.dead.push(run, struct{}{})
 		}
-	case filledField:
-		r.filled = r.ids()
+	case liveField:
+		r.liveIDs = r.ids()
 	}
 }
 
@@ -329,20 +329,20 @@ func (r *sequenceReader[E]) elements(n int, next func(chunk []E)) {
 		}
 	}
 
-	for _, run := range r.filled.runs {
+	for _, run := range r.liveIDs.runs {
 		if r.s.dead.firstOverlap(run) != nil {
 			r.fail("a deleted id has an element")
 		}
 		storeElements(run)
 	}
 
-	if r.filled.IsEmpty() && n > 0 {
+	if r.liveIDs.IsEmpty() && n > 0 {
 		r.undeleted(storeElements)
 	}
 
 	if n > 0 {
 		r.fail("more elements than ids")
-	} else if !r.filled.IsEmpty() && r.s.liveIsImplied() {
-		r.fail("field %d follows from the others and should be left out", filledField)
+	} else if !r.liveIDs.IsEmpty() && r.s.liveIsImplied() {
+		r.fail("field %d follows from the others and should be left out", liveField)
 	}
 }

@@ -189,10 +189,10 @@ func (s *Set[E]) addOne(m *Minter, e E) *Set[E] {
 		panic(&DotReused{Dot: d})
 	}
 
-	box := s.newAddDelta()
-	box.run[0] = Run{d.Actor, d.Counter, d.Counter}
-	delta := &box.set
-	delta.ctx.runs = box.run[:]
+	allocation := s.newAddDelta()
+	allocation.run[0] = Run{d.Actor, d.Counter, d.Counter}
+	delta := &allocation.set
+	delta.ctx.runs = allocation.run[:]
 	delta.live.single[0] = dotElement[E]{d, e}
 
 	if s.live.isIndexed() && len(s.rawByDot) == 0 {
@@ -202,7 +202,7 @@ func (s *Set[E]) addOne(m *Minter, e E) *Set[E] {
 		}
 	}
 
-	for _, old := range s.appendPlainDots(nil, e) {
+	for _, old := range s.appendCanonicalDots(nil, e) {
 		s.live.remove(old)
 		delta.ctx.Add(old)
 	}

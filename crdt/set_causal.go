@@ -12,11 +12,11 @@ import (
 // perform prepares op, creates its delta with m, and joins it. If m mints a dot that the set has already seen, it panics with
 // *DotReused before changing anything.
 func (s *Set[E]) perform(op SetOp[E], m *Minter) *Set[E] {
-	return s.commit(s.Prepare(op).Effect(m))
+	return s.joinMinted(s.Prepare(op).Effect(m))
 }
 
-// commit joins a delta that was just minted for s, and returns it.
-func (s *Set[E]) commit(delta *Set[E]) *Set[E] {
+// joinMinted joins a delta that was just minted for s, and returns it.
+func (s *Set[E]) joinMinted(delta *Set[E]) *Set[E] {
 	s.mustBeFresh(delta)
 	s.Join(delta)
 	return delta

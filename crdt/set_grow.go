@@ -11,7 +11,7 @@ import (
 // A set that hashes, iterates or computes digests needs the codec that NewGSet was given. A zero GSet takes the codec of the
 // first state that is joined into it, and nil reads as empty. Memory is a map entry for each element. An element that is not
 // equal to itself, such as NaN, causes a panic. A GSet is not safe for concurrent use while it is being changed.
-type GSet[E comparable] phases[E]
+type GSet[E comparable] twoPhaseState[E]
 
 // NewGSet returns an empty set.
 func NewGSet[E comparable](codec Codec[E]) *GSet[E] { return &GSet[E]{codec: codec} }
@@ -22,7 +22,7 @@ func (s *GSet[E]) Add(es ...E) *GSet[E] { return (*GSet[E])(s.inner().raiseAll(e
 // String prints up to 16 elements and how many there are.
 func (s *GSet[E]) String() string { return fmt.Sprintf("GSet(%d)%s", s.Len(), s.inner().text()) }
 
-func (s *GSet[E]) inner() *phases[E] { return (*phases[E])(s) }
+func (s *GSet[E]) inner() *twoPhaseState[E] { return (*twoPhaseState[E])(s) }
 
 // Contains reports whether e is in the set. O(1).
 func (s *GSet[E]) Contains(e E) bool { return s.inner().contains(e) }
@@ -37,7 +37,7 @@ func (s *GSet[E]) All() iter.Seq[E] { return s.inner().all() }
 func (s *GSet[E]) Encoded(codec Codec[E], matches ...string) *GSet[string] {
 	out := NewGSet(StringCodec[string]())
 	for e := range s.inner().entryMap().matching(codec, matches) {
-		out.inner().raise(plain(string(e.append(nil, codec))), false)
+		out.inner().raise(canonical(string(e.append(nil, codec))), false)
 	}
 	return out
 }
@@ -67,7 +67,7 @@ func (s *GSet[E]) Hash() uint64 { return s.inner().hash() }
 
 // Parts implements Lattice. It returns each element as a separate part.
 func (s *GSet[E]) Parts() []*GSet[E] {
-	return convert(s.inner().parts(), func(p *phases[E]) *GSet[E] { return (*GSet[E])(p) })
+	return convert(s.inner().parts(), func(p *twoPhaseState[E]) *GSet[E] { return (*GSet[E])(p) })
 }
 
 // MarshalJSON writes the elements as an array, in the order of All.
@@ -82,7 +82,7 @@ func (s *GSet[E]) EncodedSize(codec Codec[E]) int { return len(s.Append(nil, cod
 
 // DecodeGSet decodes a set from all of b. Invalid input returns a *DecodeError.
 func DecodeGSet[E comparable](b []byte, codec Codec[E]) (*GSet[E], error) {
-	p, err := decodePhases(b, "GSet", codec, false)
+	p, err := decodeTwoPhaseState(b, "GSet", codec, false)
 	return (*GSet[E])(p), err
 }
 

@@ -51,11 +51,11 @@ const (
 	maxTableSlots = 1 << 10 // slots of a table that is split when it is full
 
 	homeBits  = 10                           // the last bits of a tag, which choose the slot
-	nextBits  = 64 - locationBits - homeBits // the first bits of a tag, by which tables are split
-	spareBits = 2                            // how many of nextBits are never used for splits, so that few elements of a table share a tag
+	splitBits = 64 - locationBits - homeBits // the first bits of a tag, by which tables are split
+	spareBits = 2                            // how many of splitBits are never used for splits, so that few elements of a table share a tag
 )
 
-// slot is 0 if it is free. Otherwise it is a tag, followed by a location. The tag has the nextBits bits of the hash that
+// slot is 0 if it is free. Otherwise it is a tag, followed by a location. The tag has the splitBits bits of the hash that
 // follow the table's base, and the hash's last homeBits bits.
 type slot uint64
 
@@ -72,7 +72,7 @@ func newTable(slots int, depth, base uint8) *table {
 }
 
 func (t *table) tag(hash uint64) uint32 {
-	return uint32(hash<<t.base>>(64-nextBits))<<homeBits | uint32(hash)&(1<<homeBits-1)
+	return uint32(hash<<t.base>>(64-splitBits))<<homeBits | uint32(hash)&(1<<homeBits-1)
 }
 
 func (t *table) full() bool   { return t.n >= len(t.slots)/4*3 }
@@ -263,7 +263,7 @@ func (t *table) put(s slot) {
 
 // split keeps the entries whose next hash bit is 0, and returns a new table with the others.
 func (t *table) split(h hasher) (high *table) {
-	if t.depth-t.base == nextBits-spareBits {
+	if t.depth-t.base == splitBits-spareBits {
 		t.rebase(h)
 	}
 

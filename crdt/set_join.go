@@ -150,7 +150,7 @@ func searchSteps(c *Context) int64 { return int64(1 + bits.Len(uint(len(c.runs))
 
 // Steps returns how many accesses to its indexes the changes of the set have cost since it was made, cloned or
 // decoded. It counts one for each search for an element, for each replica and block of dots looked at, and for each
-// dot passed. For each run of a delta, it counts the logarithm of the context's runs. The same changes give the same
+// dot visited. For each run of a delta, it counts the logarithm of the context's runs. The same changes give the same
 // count, so a test can show that work does not grow with the set.
 //
 // A set of at most 16 dots has no index, and counts nothing. Growing and shrinking the index does not count either.

@@ -33,7 +33,7 @@ func (s *Set[E]) Prepare(op SetOp[E]) SetOp[E] {
 	}
 
 	for _, e := range op.Add {
-		op.Observed = s.appendPlainDots(op.Observed, e)
+		op.Observed = s.appendCanonicalDots(op.Observed, e)
 	}
 
 	for _, e := range op.Remove {
@@ -65,7 +65,7 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 	}
 
 	delta := &Set[E]{ctx: contextOf(append([]Dot(nil), op.Observed...))}
-	if n := m.naming(); n != nil { // a device's change: translate the dots that it has observed
+	if n := m.deviceSettings(); n != nil { // a device's change: translate the dots that it has observed
 		delta.ctx = n.translateContext(&delta.ctx, m)
 	}
 
@@ -77,7 +77,7 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 		return delta
 	}
 
-	if len(add) > 1 && !m.withdraws() {
+	if len(add) > 1 && !m.isUndo() {
 		delta.live.ext = &storeExtension[E]{flat: make([]dotElement[E], 0, len(add))}
 	}
 
@@ -85,7 +85,7 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 	for _, e := range add {
 		d := m.Mint()
 		fresh.push(Run{d.Actor, d.Counter, d.Counter})
-		if !m.withdraws() {
+		if !m.isUndo() {
 			delta.live.insert(d, e)
 		}
 	}
@@ -99,7 +99,7 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 func AppendSetAdd[E comparable](b, op []byte, m *Minter, codec Codec[E]) (delta []byte, ok bool) {
 	r := reader{message: "SetOp", b: op}
 	r.version()
-	if !r.next() || r.num != 2 || m.naming() != nil {
+	if !r.next() || r.num != 2 || m.deviceSettings() != nil {
 		return b, false
 	}
 

@@ -9,7 +9,7 @@ import "slices"
 // element returns a live dot's element together with its preserved bytes, if any.
 func (s *Set[E]) element(d Dot, e E) preserved[E] {
 	if len(s.rawByDot) == 0 {
-		return plain(e)
+		return canonical(e)
 	}
 	return preserved[E]{e, s.rawByDot[d]}
 }
@@ -21,7 +21,7 @@ func (s *Set[E]) allPreserved(yield func(Dot, preserved[E]) bool) {
 	}
 }
 
-// setRaw sets the preserved bytes of a dot's element. nil means that the element is plain.
+// setRaw sets the preserved bytes of a dot's element. nil means that the element is canonical.
 func (s *Set[E]) setRaw(d Dot, raw *rawBytes) {
 	switch {
 	case raw != nil && s.rawByDot == nil:
@@ -66,8 +66,8 @@ func (s *Set[E]) appendDots(dots []Dot, e E) []Dot {
 	return dots[:n+len(slices.DeleteFunc(dots[n:], func(d Dot) bool { return s.rawByDot[d].hides() }))]
 }
 
-// appendPlainDots appends the live dots whose elements have the bytes of e. An add replaces only these.
-func (s *Set[E]) appendPlainDots(dots []Dot, e E) []Dot {
+// appendCanonicalDots appends the live dots whose elements have the bytes of e. An add replaces only these.
+func (s *Set[E]) appendCanonicalDots(dots []Dot, e E) []Dot {
 	n := len(dots)
 	dots = s.live.appendDots(dots, e)
 	if len(s.rawByDot) == 0 {

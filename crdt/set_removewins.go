@@ -45,7 +45,7 @@ func containsElement[E comparable](m *Set[rwEntry[E]], e E) bool {
 	}
 
 	// A remove overrules only the adds of the same bytes. element returns the bytes without the remove's prefix, or "" if
-	// they are plain.
+	// they are canonical.
 	element := func(d Dot) string {
 		if raw := m.rawByDot[d]; raw != nil {
 			return strings.TrimPrefix(raw.bytes, removePrefix)
@@ -95,13 +95,13 @@ func (s *RWSet[E]) Context() *Context { return s.inner().Context() }
 // replica has seen. A remove that it has not seen wins over it. An element that is given twice is added once. Add panics with
 // *DotReused if m mints a dot that the set has seen.
 func (s *RWSet[E]) Add(m *Minter, es ...E) *RWSet[E] {
-	return (*RWSet[E])(s.inner().commit(s.Prepare(RWSetOp[E]{Add: es}).Effect(m).inner()))
+	return (*RWSet[E])(s.inner().joinMinted(s.Prepare(RWSetOp[E]{Add: es}).Effect(m).inner()))
 }
 
 // Remove removes the elements under fresh dots of m, even if they are not in the set, and returns the delta. It wins
 // over concurrent adds. It panics with *DotReused as Add does.
 func (s *RWSet[E]) Remove(m *Minter, es ...E) *RWSet[E] {
-	return (*RWSet[E])(s.inner().commit(s.Prepare(RWSetOp[E]{Remove: es}).Effect(m).inner()))
+	return (*RWSet[E])(s.inner().joinMinted(s.Prepare(RWSetOp[E]{Remove: es}).Effect(m).inner()))
 }
 
 // Clear removes all elements that are in the set, and returns the delta, or nil if there are none. O(n).
@@ -184,15 +184,15 @@ func (s *RWSet[E]) containsBefore(delta *RWSet[E]) map[E]bool {
 
 // Encoded returns a part of the set, as [Set.Encoded] does. It includes the removes of those elements.
 func (s *RWSet[E]) Encoded(codec Codec[E], matches ...string) *RWSet[string] {
-	texts := rwEntryCodec(StringCodec[string]())
+	entryCodec := rwEntryCodec(StringCodec[string]())
 	var entries []string
 	for _, b := range matches {
-		add := string(texts.Append(nil, rwEntry[string]{e: b}))
+		add := string(entryCodec.Append(nil, rwEntry[string]{e: b}))
 		entries = append(entries, add, removePrefix+add)
 	}
 
 	return (*RWSet[string])(encodedSet(s.inner(), rwEntryCodec(codec), entries, func(b []byte) rwEntry[string] {
-		m, _ := texts.Decode(b) // cannot fail: rwEntryCodec has encoded or decoded these bytes
+		m, _ := entryCodec.Decode(b) // cannot fail: rwEntryCodec has encoded or decoded these bytes
 		return m
 	}))
 }

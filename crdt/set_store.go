@@ -215,7 +215,7 @@ func (s *liveStore[E]) searchFlat(d Dot) (int, bool) {
 	return slices.BinarySearchFunc(flat, d, func(p dotElement[E], d Dot) int { return p.dot.Compare(d) })
 }
 
-// get returns the element that d supports.
+// get returns the element of the dot d.
 func (s *liveStore[E]) get(d Dot) (e E, ok bool) {
 	if s.isIndexed() {
 		if b := s.indexedForm().find(d, new(int64)); b != nil {

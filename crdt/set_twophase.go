@@ -16,7 +16,7 @@ import (
 // See Shapiro et al., "A comprehensive study of Convergent and Commutative Replicated Data Types" (2011), section
 // 3.3.2. Here one map records whether an element is unseen, added or removed, in place of two sets. The order of
 // states is the same.
-type TwoPhaseSet[E comparable] phases[E]
+type TwoPhaseSet[E comparable] twoPhaseState[E]
 
 // NewTwoPhaseSet returns an empty set.
 func NewTwoPhaseSet[E comparable](codec Codec[E]) *TwoPhaseSet[E] {
@@ -43,7 +43,7 @@ func (s *TwoPhaseSet[E]) String() string {
 	return fmt.Sprintf("TwoPhaseSet(%d, %d removed)%s", s.Len(), s.Size()-s.Len(), s.inner().text())
 }
 
-func (s *TwoPhaseSet[E]) inner() *phases[E] { return (*phases[E])(s) }
+func (s *TwoPhaseSet[E]) inner() *twoPhaseState[E] { return (*twoPhaseState[E])(s) }
 
 // Contains reports whether e is in the set. O(1).
 func (s *TwoPhaseSet[E]) Contains(e E) bool { return s.inner().contains(e) }
@@ -79,7 +79,7 @@ func (s *TwoPhaseSet[E]) Hash() uint64 { return s.inner().hash() }
 
 // Parts implements Lattice. It returns each element as a separate part.
 func (s *TwoPhaseSet[E]) Parts() []*TwoPhaseSet[E] {
-	return convert(s.inner().parts(), func(p *phases[E]) *TwoPhaseSet[E] { return (*TwoPhaseSet[E])(p) })
+	return convert(s.inner().parts(), func(p *twoPhaseState[E]) *TwoPhaseSet[E] { return (*TwoPhaseSet[E])(p) })
 }
 
 // MarshalJSON writes the elements as an array, in the order of All.
@@ -94,7 +94,7 @@ func (s *TwoPhaseSet[E]) EncodedSize(codec Codec[E]) int { return len(s.Append(n
 
 // DecodeTwoPhaseSet decodes a set from all of b. Invalid input returns a *DecodeError.
 func DecodeTwoPhaseSet[E comparable](b []byte, codec Codec[E]) (*TwoPhaseSet[E], error) {
-	p, err := decodePhases(b, "TwoPhaseSet", codec, true)
+	p, err := decodeTwoPhaseState(b, "TwoPhaseSet", codec, true)
 	return (*TwoPhaseSet[E])(p), err
 }
 

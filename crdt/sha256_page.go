@@ -2,4 +2,4 @@
 
 package crdt
 
-func sum256(b []byte) [32]byte { return plainSum256(b) }
+func sum256(b []byte) [32]byte { return standaloneSum256(b) }

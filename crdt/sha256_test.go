@@ -11,7 +11,7 @@ func TestPagesHashAsSilosDo(t *testing.T) {
 	t.Parallel()
 	for b := []byte{}; len(b) < 600; {
 		want := sha256.Sum256(b)
-		require.Equal(t, want, plainSum256(b), len(b))
+		require.Equal(t, want, standaloneSum256(b), len(b))
 		b = append(b, want[0])
 	}
 }

@@ -5,10 +5,10 @@ import (
 	"math/bits"
 )
 
-// plainSum256 is SHA-256 (FIPS 180-4) for programs that run in web pages (build tag martinelli_page). Merely importing
+// standaloneSum256 is SHA-256 (FIPS 180-4) for programs that run in web pages (build tag martinelli_page). Merely importing
 // crypto/sha256 would link much of package crypto into each such program, even one that uses no texts. No other hash would do,
 // because Signature.Owner must match the ledger's hash of the principal.
-func plainSum256(b []byte) (sum [32]byte) {
+func standaloneSum256(b []byte) (sum [32]byte) {
 	state := [8]uint32{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}
 	var buffer [128]byte
 	fullBlocksEnd := len(b) &^ 63

@@ -138,19 +138,19 @@ func (f *Footprint) checkWriter() error {
 }
 
 // checkSigned checks the signature of a sequence's draft, and reports whether Effect should create a delta. It returns false
-// without an error if m only inspects the draft; see draftRules. A signature with an owner may insert only in a device's change,
+// without an error if m only inspects the draft; see effectOptions. A signature with an owner may insert only in a device's change,
 // where the caller checks the owner with Findings.OwnedBy.
 func (m *Minter) checkSigned(f Footprint) (bool, error) {
-	if m != nil && m.rules.walk != nil {
+	if m != nil && m.options.walk != nil {
 		return false, nil
 	}
 
 	m.noteDependent(true) // its positions may refer to different ids in a later state
-	if err := f.checkWriter(); err != nil || m != nil && m.rules.checkOnly {
+	if err := f.checkWriter(); err != nil || m != nil && m.options.checkOnly {
 		return false, err
 	}
 
-	if n := m.naming(); n != nil {
+	if n := m.deviceSettings(); n != nil {
 		n.Found.Sequences = append(n.Found.Sequences, f)
 	} else if f.Owner != 0 && !f.Made.IsEmpty() {
 		return false, ErrOtherWriter

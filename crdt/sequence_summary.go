@@ -15,17 +15,17 @@ type Reach struct {
 
 // Reach compares a draft with the text.
 func (t *Text) Reach(draft *Text) Reach {
-	return charsIn(t).reach(charsIn(draft), func(char) bool { return false })
+	return charsIn(t).summarize(charsIn(draft), func(char) bool { return false })
 }
 
 // Reach compares a draft with the list.
-func (l *List[T]) Reach(draft *List[T]) Reach { return l.core().reach(draft.core()) }
+func (l *List[T]) Reach(draft *List[T]) Reach { return l.core().summarize(draft.core()) }
 
 // Reach is like [List.Reach].
 func (l *MovableList[T]) Reach(draft *MovableList[T]) Reach { return l.asList().Reach(draft.asList()) }
 
-// reach summarises what draft does to s; see Reach. hidden reports whether this build cannot decode an element.
-func (s *sequence[E]) reach(draft *sequence[E], hidden func(E) bool) (r Reach) {
+// summarize describes what draft does to s; see Reach. hidden reports whether this build cannot decode an element.
+func (s *sequence[E]) summarize(draft *sequence[E], hidden func(E) bool) (r Reach) {
 	var moved []Dot
 	inspect := func(elements []E) {
 		for _, e := range elements {
@@ -36,15 +36,15 @@ func (s *sequence[E]) reach(draft *sequence[E], hidden func(E) bool) (r Reach) {
 		}
 	}
 
-	// checkUnfilled is called with ids that the draft deletes or moves, and that are neither live nor dead in s. This is harmless
+	// checkUnknownContent is called with ids that the draft deletes or moves, and that are neither live nor dead in s. This is harmless
 	// only if the draft itself introduces them.
-	checkUnfilled := func(ids Run) {
+	checkUnknownContent := func(ids Run) {
 		r.Lacks = r.Lacks || !draft.places.covers(ids) || s.places.firstOverlap(ids) != nil
 	}
 	inspectRemoval := func(ids Run) {
 		r.Cuts = true
 		s.live.inside(ids, func(part Run, chunk *span[[]E]) { inspect(elementsOf(chunk, part)) })
-		s.live.outside(ids, func(part Run) { s.dead.outside(part, checkUnfilled) })
+		s.live.outside(ids, func(part Run) { s.dead.outside(part, checkUnknownContent) })
 	}
 
 	r.Inserts = draft.size() > 0

@@ -9,41 +9,41 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// phases is the state of GSet, TwoPhaseSet, TwoPhaseGraph and PartialOrder. Each element goes through the phases unseen, added
-// and removed, and a join takes the later phase of each element. Grow-only types never remove. Elements are distinguished by
-// their bytes, so one E may have several entries; see keyMap.
-type phases[E comparable] struct {
+// twoPhaseState is the state of GSet, TwoPhaseSet, TwoPhaseGraph and PartialOrder. Each element goes through the phases unseen,
+// added and removed, and a join takes the later phase of each element. Grow-only types never remove. Elements are distinguished
+// by their bytes, so one E may have several entries; see keyMap.
+type twoPhaseState[E comparable] struct {
 	codec      Codec[E]
 	entries    keyMap[E, bool] // the value is true if the element is removed
-	numRemoved int             // how many of entries.plain are removed
+	numRemoved int             // how many of entries.canonical are removed
 }
 
-func (p *phases[E]) entryMap() (none keyMap[E, bool]) {
+func (p *twoPhaseState[E]) entryMap() (none keyMap[E, bool]) {
 	if p == nil {
 		return none
 	}
 	return p.entries
 }
 
-func (p *phases[E]) size() int { return p.entryMap().size() }
+func (p *twoPhaseState[E]) size() int { return p.entryMap().size() }
 
-// len counts the elements that readers see: the plain ones that are not removed, and those that only another variant keeps in the
-// set.
-func (p *phases[E]) len() int {
+// len counts the elements that readers see: the canonical ones that are not removed, and those that only another variant keeps
+// in the set.
+func (p *twoPhaseState[E]) len() int {
 	if p == nil {
 		return 0
 	}
 
-	n := len(p.entries.plain) - p.numRemoved
+	n := len(p.entries.canonical) - p.numRemoved
 	for e := range p.entries.keysWithVariants {
-		removed, ok := p.entries.plain[e]
+		removed, ok := p.entries.canonical[e]
 		n += boolInt((!ok || removed) && p.contains(e))
 	}
 
 	return n
 }
 
-func (p *phases[E]) contains(e E) bool {
+func (p *twoPhaseState[E]) contains(e E) bool {
 	for _, removed := range p.entryMap().variants(e) {
 		if !removed {
 			return true
@@ -53,27 +53,27 @@ func (p *phases[E]) contains(e E) bool {
 	return false
 }
 
-func (p *phases[E]) isRemoved(e E) bool {
+func (p *twoPhaseState[E]) isRemoved(e E) bool {
 	_, _, seen := p.entryMap().first(e)
 	return seen && !p.contains(e)
 }
 
 // isVisible reports whether iteration yields the element at this entry. This is the case for the first variant of an element that
 // is in the set.
-func (p *phases[E]) isVisible(e preserved[E], removed bool) bool {
+func (p *twoPhaseState[E]) isVisible(e preserved[E], removed bool) bool {
 	return p.entries.isFirstVariant(e) && (!removed || p.contains(e.v))
 }
 
 // emptyLike returns an empty state with p's codec.
-func (p *phases[E]) emptyLike() *phases[E] {
+func (p *twoPhaseState[E]) emptyLike() *twoPhaseState[E] {
 	if p == nil {
-		return &phases[E]{}
+		return &twoPhaseState[E]{}
 	}
-	return &phases[E]{codec: p.codec}
+	return &twoPhaseState[E]{codec: p.codec}
 }
 
 // raise advances e to the given phase, and reports whether that changed anything.
-func (p *phases[E]) raise(e preserved[E], removed bool) bool {
+func (p *twoPhaseState[E]) raise(e preserved[E], removed bool) bool {
 	old, ok := p.entries.get(e)
 	if ok && (old || !removed) {
 		return false
@@ -86,8 +86,8 @@ func (p *phases[E]) raise(e preserved[E], removed bool) bool {
 
 // raiseAll adds the elements, or removes them, and returns the delta or nil. A remove applies to all existing variants, and so
 // skips an unseen element. An add skips an element of which any variant was seen.
-func (p *phases[E]) raiseAll(es []E, removed bool) *phases[E] {
-	var delta *phases[E]
+func (p *twoPhaseState[E]) raiseAll(es []E, removed bool) *twoPhaseState[E] {
+	var delta *twoPhaseState[E]
 	raise := func(e preserved[E]) {
 		if !p.raise(e, removed) {
 			return
@@ -107,20 +107,20 @@ func (p *phases[E]) raiseAll(es []E, removed bool) *phases[E] {
 				raise(variant)
 			}
 		} else if _, _, seen := p.entries.first(e); !seen {
-			raise(plain(e))
+			raise(canonical(e))
 		}
 	}
 
 	return delta
 }
 
-func (p *phases[E]) join(delta *phases[E]) *phases[E] {
+func (p *twoPhaseState[E]) join(delta *twoPhaseState[E]) *twoPhaseState[E] {
 	if delta == nil || p == delta {
 		return nil
 	}
 
 	p.codec = codecOr(p.codec, delta.codec)
-	var novelty *phases[E]
+	var novelty *twoPhaseState[E]
 	for e, removed := range delta.entries.all {
 		if !p.raise(e, removed) {
 			continue
@@ -136,7 +136,7 @@ func (p *phases[E]) join(delta *phases[E]) *phases[E] {
 	return novelty
 }
 
-func (p *phases[E]) lessOrEqual(o *phases[E]) bool {
+func (p *twoPhaseState[E]) lessOrEqual(o *twoPhaseState[E]) bool {
 	if p.size() > o.size() {
 		return false
 	}
@@ -150,11 +150,11 @@ func (p *phases[E]) lessOrEqual(o *phases[E]) bool {
 	return true
 }
 
-func (p *phases[E]) equal(o *phases[E]) bool {
+func (p *twoPhaseState[E]) equal(o *twoPhaseState[E]) bool {
 	return p.size() == o.size() && p.lessOrEqual(o) && o.lessOrEqual(p)
 }
 
-func (p *phases[E]) clone() *phases[E] {
+func (p *twoPhaseState[E]) clone() *twoPhaseState[E] {
 	c := p.emptyLike()
 	if p.size() > 0 {
 		c.numRemoved, c.entries = p.numRemoved, p.entries.clone()
@@ -162,8 +162,8 @@ func (p *phases[E]) clone() *phases[E] {
 	return c
 }
 
-func (p *phases[E]) parts() []*phases[E] {
-	var parts []*phases[E]
+func (p *twoPhaseState[E]) parts() []*twoPhaseState[E] {
+	var parts []*twoPhaseState[E]
 	if p == nil {
 		return nil
 	}
@@ -178,7 +178,7 @@ func (p *phases[E]) parts() []*phases[E] {
 	return parts
 }
 
-func (p *phases[E]) all() iter.Seq[E] {
+func (p *twoPhaseState[E]) all() iter.Seq[E] {
 	return func(yield func(E) bool) {
 		if p == nil {
 			return
@@ -193,7 +193,7 @@ func (p *phases[E]) all() iter.Seq[E] {
 }
 
 // text formats the first elements. Their order is unspecified if the state has no codec.
-func (p *phases[E]) text() string {
+func (p *twoPhaseState[E]) text() string {
 	if p.emptyLike().codec.Append != nil {
 		return formatItems(p.all())
 	}
@@ -207,7 +207,7 @@ func (p *phases[E]) text() string {
 	})
 }
 
-func (p *phases[E]) append(b []byte, codec Codec[E]) []byte {
+func (p *twoPhaseState[E]) append(b []byte, codec Codec[E]) []byte {
 	b = appendVersion(b)
 	all := p.entryMap().sorted(codec)
 	for phase := range 2 {
@@ -221,10 +221,10 @@ func (p *phases[E]) append(b []byte, codec Codec[E]) []byte {
 	return b
 }
 
-// decodePhases reads field 2 as the added elements and, if hasRemoves is set, field 3 as the removed elements. Each list must be
+// decodeTwoPhaseState reads field 2 as the added elements and, if hasRemoves is set, field 3 as the removed elements. Each list must be
 // sorted by the elements' bytes.
-func decodePhases[E comparable](b []byte, message string, codec Codec[E], hasRemoves bool) (*phases[E], error) {
-	p := &phases[E]{codec: codec}
+func decodeTwoPhaseState[E comparable](b []byte, message string, codec Codec[E], hasRemoves bool) (*twoPhaseState[E], error) {
+	p := &twoPhaseState[E]{codec: codec}
 	r := reader{message: message, b: b}
 	r.version()
 	var last []byte
@@ -268,7 +268,7 @@ func decodePhases[E comparable](b []byte, message string, codec Codec[E], hasRem
 // (digest_buckets.go).
 
 // eachHash calls f with each element and its hash and phase. It encodes all elements.
-func (p *phases[E]) eachHash(f func(e preserved[E], h entryHash)) {
+func (p *twoPhaseState[E]) eachHash(f func(e preserved[E], h entryHash)) {
 	var buf []byte
 	for e, removed := range p.entryMap().all {
 		mustHaveCodec(p.codec)
@@ -277,13 +277,13 @@ func (p *phases[E]) eachHash(f func(e preserved[E], h entryHash)) {
 	}
 }
 
-func (p *phases[E]) hashes() entryHashes {
+func (p *twoPhaseState[E]) hashes() entryHashes {
 	return func(f func(entryHash)) { p.eachHash(func(_ preserved[E], h entryHash) { f(h) }) }
 }
 
-func (p *phases[E]) hash() uint64 { return p.hashes().sum() }
+func (p *twoPhaseState[E]) hash() uint64 { return p.hashes().sum() }
 
-func (p *phases[E]) digest(fine bool) []byte {
+func (p *twoPhaseState[E]) digest(fine bool) []byte {
 	b := appendVersion(nil)
 	if p.size() > maxListedEntries {
 		return p.hashes().append(b, 4, p.size(), fine)
@@ -302,15 +302,15 @@ func (p *phases[E]) digest(fine bool) []byte {
 	return b
 }
 
-// phasesDigest is a decoded digest, message SetHashes of crdt.proto. It has buckets, or else two sorted lists: the hashes of
+// twoPhaseDigest is a decoded digest, message SetHashes of crdt.proto. It has buckets, or else two sorted lists: the hashes of
 // the added elements, and of the removed ones. The value of an entryHash is 0 for added and 1 for removed.
-type phasesDigest struct {
+type twoPhaseDigest struct {
 	buckets
 	lists [2][]uint64
 }
 
-func decodePhasesDigest(b []byte) (*phasesDigest, error) {
-	d := &phasesDigest{}
+func decodeTwoPhaseDigest(b []byte) (*twoPhaseDigest, error) {
+	d := &twoPhaseDigest{}
 	r := reader{message: "SetHashes", b: b}
 	r.version()
 
@@ -335,7 +335,7 @@ func decodePhasesDigest(b []byte) (*phasesDigest, error) {
 }
 
 // has reports whether the digest's sender has the element in the same phase, or in a later one.
-func (d *phasesDigest) has(h entryHash) bool {
+func (d *twoPhaseDigest) has(h entryHash) bool {
 	for _, list := range d.lists[h.value:] {
 		if _, ok := slices.BinarySearch(list, h.key); ok {
 			return true
@@ -346,8 +346,8 @@ func (d *phasesDigest) has(h entryHash) bool {
 }
 
 // since returns the entries that the digest's sender may lack, or nil if there are none.
-func (p *phases[E]) since(digest []byte) (*phases[E], error) {
-	d, err := decodePhasesDigest(digest)
+func (p *twoPhaseState[E]) since(digest []byte) (*twoPhaseState[E], error) {
+	d, err := decodeTwoPhaseDigest(digest)
 	if err != nil || p.size() == 0 {
 		return nil, err
 	}
@@ -358,7 +358,7 @@ func (p *phases[E]) since(digest []byte) (*phases[E], error) {
 		remoteHas = func(h entryHash) bool { return !differs(h) }
 	}
 
-	var delta *phases[E]
+	var delta *twoPhaseState[E]
 	p.eachHash(func(e preserved[E], h entryHash) {
 		if remoteHas(h) {
 			return
