@@ -215,8 +215,8 @@
 // that are running. A run that waits for a child, for a rate or concurrency limit, or for a repair does not poll, but is woken by
 // a call.
 //
-// The ledgers keep ordered lists of runs (saga_list_ledger.go). Finished runs are listed by their end time, with their status.
-// Unfinished ones are listed by their start time, in one list for each class. A class consists of the properties that decide
+// The ledgers keep sorted indexes of runs (saga_list_ledger.go). Finished runs are indexed by their end time, with their status.
+// Unfinished ones are indexed by their start time, in one index for each class. A class consists of the properties that decide
 // whether a run is stuck: its version, its Call in flight, its compensations, and whether five attempts have failed. List merges
 // the classes of a selection, from all ledgers.
 package txn
@@ -244,7 +244,7 @@ package txn
 //	saga_internal_calls.go  the calls between the grains of runs and limiters
 //	saga_dependencies.go  how the values of Dependency reach the steps
 //	saga_list.go     List, and the summary of a run
-//	saga_list_ledger.go   how silos list runs in the ledger, and answer List
+//	saga_list_ledger.go   how silos index runs in the ledger, and answer List
 //	saga_backfill.go   how migrations convert the data and signals of stored runs
 //
 // Terms
@@ -257,7 +257,11 @@ package txn
 //   - label: the type and the name of a step, such as "call pay". Records refer to steps by their labels.
 //   - definition: the steps of one version of a saga, a sagaDefinition.
 //   - current version: the version that this build declares with Version.
-//   - migrate: to convert a run from an earlier version to the current one, as declared with Moves.
+//   - migrate: to convert a run from an earlier version to the current one, as declared with Moves. The alternative is Finishes,
+//     which lets the run finish with the steps of its own version.
+//   - options of a step: If is the condition under which it runs, After and At set a sleep before it, and Else is the fallback
+//     that handles its failure. BackTo makes it the end of a loop, and holds the condition for repeating the loop.
+//   - Later: the result with which a step asks to be called again at a given time, without having failed.
 //   - attempt: one execution of a step or compensation, called Try in the API and in the record. The transaction of one such
 //     attempt may itself be retried, so it has attempts of its own.
 //   - pivot: a step after which a run is never compensated.
@@ -265,7 +269,7 @@ package txn
 //   - driver: the turn of the reminder that executes the steps, a sagaDriver.
 //   - build: the program that a silo runs. Silos of different builds may serve one run, one after the other.
 //   - stuck: five consecutive attempts have failed, or this build cannot continue the run (sagaProgram.definitionFor).
-//   - summary: a record without its data, in the form that callers and lists receive.
+//   - summary: a record without its data, in the form that callers receive and indexes store.
 //   - round: one iteration of a loop (see [StepOf.BackTo]), counted from 1 for each step.
 //   - child: a run that a [Children] step of another run, its parent, has started. A finished child reports to its parent. The
 //     parent then collects it: it takes the child's result, and passes it to the callback ended.

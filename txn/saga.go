@@ -84,7 +84,7 @@ func eraseDataType[T, R any](f func(*T) R) func(any) R {
 //     three Steps has four entries in the ledger by its end. Wait costs one read.
 //   - With several ledgers, a run and its reminder are in the same ledger. A step that changes a grain in another ledger spans
 //     both.
-//   - Runs and their lists are on disk. A run that has finished or waits for a limit leaves memory immediately. A run that sleeps
+//   - Runs and their indexes are on disk. A run that has finished or waits for a limit leaves memory immediately. A run that sleeps
 //     or awaits a signal does so when its grain is idle.
 //   - On each silo, 36,864 runs of a saga can be inside a step, and 4,096 can begin a slow step every five seconds. Further runs
 //     wait. Cancel has separate capacity to end a call in progress.

@@ -25,9 +25,10 @@ const (
 	// small as childOverhead, so that a transaction takes one child.
 	maxBatchHalvings = 7
 
-	// droppedResultsPrefix precedes the numbers of the children whose results were dropped, in sagaRecord.Why.
+	// droppedResultsPrefix precedes the numbers of the children whose results were dropped, in the run's failure message
+	// (sagaRecord.Why).
 	droppedResultsPrefix = ". Results are missing from the data, of children "
-	// maxWhyWithDropped limits the length of a Why that lists dropped results, in bytes.
+	// maxWhyWithDropped limits the length of a failure message that lists dropped results, in bytes.
 	maxWhyWithDropped = 1500
 )
 

@@ -407,7 +407,7 @@ func isSystemFailure(err error) bool {
 }
 
 // isOwnContextError reports whether a step's function has failed because a context of its own has ended. A failed call of a grain
-// counts only if the end of its context was the cause (Ended).
+// counts only if the end of its context was the cause (CallError.Ended).
 func isOwnContextError(err error) bool {
 	call, _ := errors.AsType[*grains.CallError](err)
 	ended := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
@@ -496,7 +496,7 @@ type callResult struct {
 	err  error
 }
 
-// failure returns the error, or nil if the error comes from Later.
+// failure returns the error, or nil if the error only asks for the step to be called again ([Later]).
 func (c callResult) failure() error {
 	if _, postponed := c.err.(laterError); postponed {
 		return nil
@@ -558,7 +558,7 @@ func (d *sagaDriver) action(s *sagaStep) sagaAction {
 }
 
 // attemptContext returns the context for an action. It carries the context values of the run's Start, the idempotency key, the
-// cause, the Try and the dependencies.
+// log position whose writes the action must see (causePosition), the description of the attempt (Try) and the dependencies.
 func (d *sagaDriver) attemptContext(ctx context.Context, s *sagaStep) context.Context {
 	t := Try{
 		Saga:   d.program.name,

@@ -95,7 +95,7 @@ func (siloOnlyMethod) OnlyForSilos() {}
 const recordStateNumber = 1
 
 // startMethod is the Start method of a saga's kind, with the saga's program attached. Code that has only the kind reaches the
-// saga through it: Run does so for the codecs, as do the HTTP API, and silos for lists and health checks.
+// saga through it: Run does so for the codecs, as do the HTTP API, and silos for List and health checks.
 type startMethod struct {
 	*wire.Method[sagaRequest, sagaReply]
 	program *sagaProgram
@@ -202,7 +202,7 @@ func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
 func (g *sagaGrain) serve(ctx context.Context, op sagaOp, request sagaRequest) (sagaReply, error) {
 	switch op {
 	case opList:
-		if g.GrainID().Key() != "" { // Config.Authorize recognises a list by its empty key
+		if g.GrainID().Key() != "" { // Config.Authorize recognises a call of List by its empty key
 			return sagaReply{}, fmt.Errorf("only the grain with the empty key lists runs. Use List of the saga: %w", wire.ErrDenied)
 		}
 		return g.list(ctx, request)
@@ -319,7 +319,7 @@ func (g *sagaGrain) deactivateIfUnused() {
 // cases after the last opAbandon handle Cancel.
 func (g *sagaGrain) applyRequest(ctx context.Context, op sagaOp, request sagaRequest, r *sagaRecord, now time.Time) (changed bool, err error) {
 	switch {
-	case op == opStart && request.Name != "": // permission checks would treat the data as the value of that signal: see Carried
+	case op == opStart && request.Name != "": // permission checks would treat the data as the value of that signal: see saga_rules.go
 		return false, fmt.Errorf("a start names no signal. Use Start of the saga: %w", wire.ErrDenied)
 	case op == opStart && r.Phase != 0:
 		return false, nil

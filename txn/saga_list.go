@@ -11,8 +11,8 @@ import (
 )
 
 // This file lists the runs of a saga. List calls the saga's grain with the empty key. That grain has no run. It queries a view,
-// which its silo answers from the ledger's lists (AnswerRuns in saga_list_ledger.go). A page contains summaries: records without
-// data, from which the caller builds each Status. The cursor Next is the last row (a sagaRow) of a page, encoded.
+// which its silo answers from the ledger's sorted indexes (AnswerRuns in saga_list_ledger.go). A page contains summaries: records
+// without data, from which the caller builds each Status. The cursor Next is the last row (a sagaRow) of a page, encoded.
 
 // Selection specifies which runs [SagaOf.List] returns.
 type Selection uint8
@@ -114,7 +114,7 @@ func (r sagaRecord) trimmed() sagaRecord {
 	return r
 }
 
-// sortKey is the sort key of a run in its list: unfinished runs come oldest first, and finished ones latest first.
+// sortKey is the sort key of a run in its index: unfinished runs come oldest first, and finished ones latest first.
 func (r *sagaRecord) sortKey() int64 {
 	if r.isUnfinished() {
 		return r.Started.UnixMicro()

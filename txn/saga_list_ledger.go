@@ -7,23 +7,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the silos' side of the lists of runs; saga_list.go is the callers' side. A ledger calls ListOfRun with the record
-// of a run, to learn in which ordered list the run belongs. Whether a run is stuck depends on the build, so the ledger cannot
-// keep one list of stuck runs. It keeps a list for each class of runs instead, named by the encoded class. A class is the set of
+// This file is the silos' side of listing runs; saga_list.go is the callers' side. A ledger calls ListOfRun with the record
+// of a run, to learn in which sorted index the run belongs. Whether a run is stuck depends on the build, so the ledger cannot
+// keep one index of stuck runs. It keeps an index for each class of runs instead, named by the encoded class. A class is the set of
 // runs that agree in all fields that decide whether a run is stuck: see sagaRecord.class. AnswerRuns decides for each class
-// whether this build selects it, and reads only those lists.
+// whether this build selects it, and reads only those indexes.
 
-// ListOfRun is for silos. For the encoded record of a run, it returns the ledger's list that contains the run, the run's sort key
-// in that list, and the shortened record that the list keeps. The list is "" if the run belongs in none.
-func ListOfRun(record []byte) (list string, order int64, trimmedRecord string) {
+// ListOfRun is for silos. For the encoded record of a run, it returns the name of the ledger's index that contains the run, the
+// run's sort key in that index, and the shortened record that the index keeps. The name of the index is "" if the run belongs in
+// none.
+func ListOfRun(record []byte) (index string, order int64, trimmedRecord string) {
 	r, err := decodeStoredRun(record)
 	if err != nil || r.Phase == 0 {
 		return "", 0, ""
 	}
 
 	b := appendSagaRecord(make([]byte, 0, len(record)-len(r.Data)), r.class())
-	list = string(b)
-	return list, r.sortKey(), string(appendSagaRecord(b[:0], r.trimmed()))
+	index = string(b)
+	return index, r.sortKey(), string(appendSagaRecord(b[:0], r.trimmed()))
 }
 
 // class returns a record with only the fields that decide whether a run is finished, unfinished or stuck, in any build. These are
@@ -55,17 +56,17 @@ func (r *sagaRecord) class() sagaRecord {
 	return class
 }
 
-// readLists reads the ledgers' lists for which wanted returns true, merged. It calls the callback each for every run of one page,
-// beginning at order and id. It returns the length of those lists together, and whether more runs follow.
-type readLists = func(wanted func(list string) bool, order int64, id string, each func(id, trimmedRecord string)) (total int, more bool, err error)
+// readIndexes reads the ledgers' indexes for which wanted returns true, merged. It calls the callback each for every run of one
+// page, beginning at order and id. It returns the total number of runs in those indexes, and whether more runs follow.
+type readIndexes = func(wanted func(index string) bool, order int64, id string, each func(id, trimmedRecord string)) (total int, more bool, err error)
 
 // RunsView returns the name of the view that List queries. No dataflow graph has that view: silos pass its queries to
 // AnswerRuns.
 func (m startMethod) RunsView() string { return m.program.viewName() }
 
-// AnswerRuns answers a query of RunsView from the lists of the ledger, in about maxBytes bytes. The key of q.From is the
+// AnswerRuns answers a query of RunsView from the indexes of the ledger, in about maxBytes bytes. The key of q.From is the
 // Selection. If q.After is set, its value is the last row of the previous page.
-func (m startMethod) AnswerRuns(q *wire.Query, maxBytes int, read readLists) error {
+func (m startMethod) AnswerRuns(q *wire.Query, maxBytes int, read readIndexes) error {
 	_, entries := sagaRowCodecs()
 	from, err := entries.Decode(q.From)
 	if err != nil {
@@ -77,8 +78,8 @@ func (m startMethod) AnswerRuns(q *wire.Query, maxBytes int, read readLists) err
 		return m.program.row(id, r)
 	}
 
-	wanted := func(list string) bool {
-		selection := rowOf("", list).In // the name of a list is an encoded class, which is a record too
+	wanted := func(index string) bool {
+		selection := rowOf("", index).In // the name of an index is an encoded class, which is a record too
 		return selection == from.Key || selection == Stuck && from.Key == Unfinished
 	}
 

@@ -9,9 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains the rules of loops. When a run loops back, it discards its progress in the steps of the loop, including
-// their signals and compensations, and increments the round of each step. The round, which counts the iterations, is part of a
-// step's idempotency key, and a signal for the step must name it (see SignalOf.InRound).
+// This file contains the rules of loops. The last step of a loop has the option BackTo, whose condition decides whether the loop
+// repeats. When a run loops back, it discards its progress in the steps of the loop, including their signals and compensations,
+// and increments the round of each step. The round, which counts the iterations, is part of a step's idempotency key, and a
+// signal for the step must name it (see SignalOf.InRound).
 //
 // A new version may put a loop's BackTo on a step that a run has already passed in its current round. The run must then still
 // evaluate that BackTo, or it would fall out of the loop. A run that has left the loop must not evaluate it again.

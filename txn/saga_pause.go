@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// This file contains the transitions for a step that neither succeeds nor fails the run: the run continues later, through the
-// step's Else, or after a repair. Like the other methods of the record, these do not read the clock.
+// This file contains the transitions for a step that neither succeeds nor fails the run: the run continues at a time that the
+// step has asked for ([Later]), through the step's fallback ([StepOf.Else]), or after a repair. Like the other methods of the
+// record, these do not read the clock.
 
 // postpone records that the step, or its compensation, has returned Later with the given data.
 func (r *sagaRecord) postpone(s *sagaStep, data []byte, until, now time.Time) {

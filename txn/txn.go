@@ -52,8 +52,10 @@ var (
 	ErrWrongRetry = wire.ErrWrongRetry
 )
 
+// stateField lets State embed its implementation under an unexported name.
+//
 //lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
-type slot[T any] = wire.Slot[T]
+type stateField[T any] = wire.Slot[T]
 
 // State is a field of a grain that transactions read and update. Its zero value, in a struct that a silo created, is the zero T
 // until the first update: see [NewState]. T must be a type that grainc can encode. The state is kept by a ledger, by default on
@@ -65,7 +67,7 @@ type slot[T any] = wire.Slot[T]
 //	func (u *user) Balance(ctx context.Context) (Wallet, error) { return txn.AtomicValue(ctx, u, u.wallet.Read) }
 type State[T any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
-	slot[T]
+	stateField[T]
 }
 
 // NewState returns a State that reads as initial while nothing is stored: before the first Update, and after Delete or expiry.
@@ -78,7 +80,7 @@ type State[T any] struct {
 // The initial value is not stored. Indexes, siloctl and SQL do not show it, and a build with another initial value changes it for
 // all grains that have stored nothing. During that upgrade, such a grain's value depends on the build of its silo. So do not
 // add or change the initial value of a deployed state that holds money.
-func NewState[T any](initial T) State[T] { return State[T]{slot: wire.NewSlot(initial)} }
+func NewState[T any](initial T) State[T] { return State[T]{stateField: wire.NewSlot(initial)} }
 
 // Read returns a copy of the state as the transaction of ctx sees it. Errors: ErrNoBlock, ErrOutsideBlock, and an error that
 // reports that the transaction was aborted meanwhile. The atomic block should return that error.

@@ -54,8 +54,8 @@ type Inquire struct {
 	// Past, if not 0, is for a coordinator that takes over an ID from another coordinator, which may still be running. Instead of
 	// the attempts up to N, the ledger then aborts the next Past attempts after the last one that it knows to be aborted. No
 	// other caller gets the same Attempt.N in its result. So the attempts after that one (see [NewBlockAfter]) have unique names,
-	// as long as no coordinator makes more than Past attempts. With or without Past, a committed part of a call (Decision.Call)
-	// makes the call count as committed only if N is 0.
+	// as long as no coordinator makes more than Past attempts. With or without Past, a call counts as committed because of a
+	// transaction that it caused (Decision.Call) only if N is 0.
 	Past uint32 `pb:"4,get=uint32Of"`
 }
 
@@ -95,7 +95,7 @@ const (
 	// The first byte of every entry is its format, which determines which builds can apply it. Results always have formatV1.
 	formatV1 = 1
 	formatV2 = 2 // decisions may have Late set
-	formatV3 = 3 // client numbers have owners, and decisions name the call that they are a part of
+	formatV3 = 3 // client numbers have owners, and decisions name the call that caused them
 	formatV4 = 4 // devices push changes
 	formatV5 = 5 // decisions have checks and patches, and span ledgers
 	formatV6 = 6 // changes of devices have groups, and writes may delete

@@ -13,7 +13,7 @@ import (
 type Participant struct {
 	Node       string // address of the silo
 	Grain      wire.ID
-	Activation uint64 // uniquely identifies this activation and the attempt's visit to it; never reused
+	Activation uint64 // uniquely identifies this activation and the attempt's participation in it; never reused
 }
 
 // Record is everything that one participant has done for one attempt so far. A later revision replaces an earlier one, so records

@@ -54,7 +54,7 @@ func (d *devices) expireInactive(now int64) {
 
 	cutoff := now - int64(DeviceTime)
 	var expired expiredDevices
-	view[deviceKey, device]{d.all.base, d.all.overlay}.all(func(k deviceKey, dev device) bool {
+	capturedTable[deviceKey, device]{d.all.base, d.all.overlay}.all(func(k deviceKey, dev device) bool {
 		if !slices.ContainsFunc(dev.incarnations, func(o incarnation) bool { return max(o.touched+d.times.skipped, o.createdAt) > cutoff }) {
 			expired = append(expired, deviceRecord{k, dev, true})
 		}
@@ -109,7 +109,7 @@ func (d *devices) purge(k deviceKey) (wasExpired bool) {
 
 // withTombstones returns the in-memory states as they would be after purging all expired devices. So the stream of a snapshot
 // does not depend on the progress of purging. A checkpoint, whose rows are nil, stores the expired devices instead.
-func (d *capturedDevices) withTombstones(states view[StateKey, state]) view[StateKey, state] {
+func (d *capturedDevices) withTombstones(states capturedTable[StateKey, state]) capturedTable[StateKey, state] {
 	if d.rows == nil || len(d.expired) == 0 {
 		return states
 	}
@@ -124,5 +124,5 @@ func (d *capturedDevices) withTombstones(states view[StateKey, state]) view[Stat
 		all.put(r.stateKey(), state{value: t.Append(nil)})
 	}
 
-	return view[StateKey, state]{all.base, all.overlay}
+	return capturedTable[StateKey, state]{all.base, all.overlay}
 }

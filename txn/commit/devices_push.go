@@ -254,11 +254,11 @@ func (h *pendingPush) effectOf(c *Change, writerState []byte) effect {
 	// Became is the callback that translates a run of observed device dots into the ledger's dots. The variable's type calls it
 	// for each such run, and clamps timestamps to Latest. It reports in Found what the change does: the range of the ledger's dots
 	// that it has used (First+1 to Last), and its edits of texts and lists.
-	naming := &crdt.Naming{Latest: h.devices.times.nextMaxTimestamp(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
+	translation := &crdt.Naming{Latest: h.devices.times.nextMaxTimestamp(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
 		return h.translateDots(c.Variable, run, each)
 	}}
-	delta, newWriterState, err := h.effectAs(c.Variable, writerState, bytes.Clone(c.Op), naming)
-	found := naming.Found
+	delta, newWriterState, err := h.effectAs(c.Variable, writerState, bytes.Clone(c.Op), translation)
+	found := translation.Found
 	switch {
 	case h.progress.haltOn(err): // apply then drops the answer
 		return effect{cause: CauseLater}

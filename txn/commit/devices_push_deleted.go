@@ -14,8 +14,8 @@ import (
 // deletedKind is the kind of the names that stand for deleted variables.
 const deletedKind = "martinelli.deleted"
 
-// shortName returns the first part of a hashed name. Tombstones keep their counts under it, because browser builds have no
-// SHA-256 to compute the rest.
+// shortName returns the first part of a hashed name. A [Tombstone] keeps its count of processed changes under it, because browser
+// builds have no SHA-256 to compute the rest.
 func shortName(variable wire.ID) wire.ID {
 	return wire.NewID(deletedKind, strconv.FormatUint(Sequence{Variable: variable}.hash(), 16))
 }

@@ -44,7 +44,7 @@ func (l *Ledger) readUnlocked(read func(capturedDevices, CapturedRows)) {
 	rows := l.devices.rows.CaptureRows()
 	if all := l.devices.all; len(all.overlay) > maxCopiedDevices {
 		defer rows.Release()
-		read(capturedDevices{all: view[deviceKey, device]{all.base, all.overlay}, times: l.devices.times}, rows)
+		read(capturedDevices{all: capturedTable[deviceKey, device]{all.base, all.overlay}, times: l.devices.times}, rows)
 		return
 	}
 
@@ -67,12 +67,12 @@ func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 			return
 		}
 
-		owned := Owned{Owner: r.owner, Sequence: r.Sequence, Receipt: r.receipt}
+		receiptInfo := Owned{Owner: r.owner, Sequence: r.Sequence, Receipt: r.receipt}
 		if i := dev.find(r.Opening); i >= 0 {
-			owned.Shared = dev.incarnations[i].shared && d.times.swept-d.times.skipped-dev.incarnations[i].touched < sharedRetention
+			receiptInfo.Shared = dev.incarnations[i].shared && d.times.swept-d.times.skipped-dev.incarnations[i].touched < sharedRetention
 		}
 
-		all = append(all, owned)
+		all = append(all, receiptInfo)
 	})
 
 	return all
@@ -96,14 +96,14 @@ func (l *Ledger) Tap(variables []wire.ID, maxBytes int) (after uint64, end func(
 			return Tapped{Position: l.progress.pos}
 		}
 
-		for id, trace := range t.traces {
-			trace.Ties = l.groups.dependencies(TagOf(id))
+		for id, result := range t.collected {
+			result.Ties = l.groups.dependencies(TagOf(id))
 		}
 
 		pos := l.progress.pos
 		l.readUnlocked(func(d capturedDevices, rows CapturedRows) {
-			for id, trace := range t.traces {
-				trace.Receipts = d.receiptsOf(rows, TagOf(id))
+			for id, result := range t.collected {
+				result.Receipts = d.receiptsOf(rows, TagOf(id))
 			}
 		})
 
@@ -111,6 +111,6 @@ func (l *Ledger) Tap(variables []wire.ID, maxBytes int) (after uint64, end func(
 			return Tapped{Position: l.progress.pos}
 		}
 
-		return Tapped{pos, t.traces}
+		return Tapped{pos, t.collected}
 	}
 }

@@ -11,8 +11,8 @@ import (
 // This file stores the receipts of devices in Rows, and finds them by sequence, by incarnation or by the tag of their variable.
 
 // A receipt is stored as three rows, whose keys end with its name (receiptKey.name). One row holds the value, and the other two
-// are indexes, by incarnation and by tag. These rows are not states, so they appear in no list, export or feed. A row that cannot
-// be read is treated as absent here, and the ledger halts.
+// are indexes, by incarnation and by tag. These rows are not states, so they appear in no index of states, export or feed. A row
+// that cannot be read is treated as absent here, and the ledger halts.
 //
 // A checkpoint has these rows in its files. Snapshot streams and backups contain the receipts in the record format that earlier
 // releases wrote. Devices and their incarnations stay in memory.

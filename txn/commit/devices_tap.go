@@ -28,18 +28,18 @@ type Trace struct {
 
 // tap collects deltas up to a size limit.
 type tap struct {
-	traces         map[wire.ID]*Trace
+	collected      map[wire.ID]*Trace
 	remainingBytes int
 }
 
 func (t *tap) add(d Delta) {
-	trace := t.traces[d.Variable]
-	if trace == nil || len(d.Bytes) > t.remainingBytes {
-		delete(t.traces, d.Variable)
+	result := t.collected[d.Variable]
+	if result == nil || len(d.Bytes) > t.remainingBytes {
+		delete(t.collected, d.Variable)
 		return
 	}
 
-	trace.Deltas = append(trace.Deltas, slices.Clone(d.Bytes))
+	result.Deltas = append(result.Deltas, slices.Clone(d.Bytes))
 	t.remainingBytes = t.remainingBytes - len(d.Bytes)
 }
 
@@ -54,8 +54,8 @@ func (ts *taps) open(variables []wire.ID, maxBytes int) *tap {
 
 	t := &tap{map[wire.ID]*Trace{}, maxBytes}
 	for _, id := range variables {
-		if t.traces[id] == nil {
-			t.traces[id], ts.byVariable[id] = &Trace{}, append(ts.byVariable[id], t)
+		if t.collected[id] == nil {
+			t.collected[id], ts.byVariable[id] = &Trace{}, append(ts.byVariable[id], t)
 		}
 	}
 
@@ -81,6 +81,6 @@ func (ts *taps) add(d Delta) {
 // remove drops the deltas that were collected for a variable.
 func (ts *taps) remove(v wire.ID) {
 	for _, t := range ts.byVariable[v] {
-		delete(t.traces, v)
+		delete(t.collected, v)
 	}
 }

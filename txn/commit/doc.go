@@ -46,7 +46,7 @@
 //     number) and the attempt number N. A version of a state is named after the attempt that wrote it. A read is stale if its
 //     version is not the current one.
 //   - An external call is a call that no grain has made. It has an ID too. A transaction that the call causes may have an ID of
-//     its own, and is then a part of that call (Decision.Call).
+//     its own, and its commit record then names that call (Decision.Call). Exported names call such transactions the call's Parts.
 //   - The coordinator is the silo or client process that runs a transaction. Its participants are the grains that it calls. In
 //     two-phase commit, the participants are the ledgers other than the coordinating ledger.
 //   - An inquiry ([Inquire]) asks the ledger for an outcome, and aborts the transaction unless it has committed.
@@ -66,8 +66,8 @@
 //     which may be silos too. An [Owner] identifies the principal that may use a client number, or that a device belongs to.
 //   - A [Cut] is a snapshot read: the versions of a set of states at one moment.
 //   - The coordinating ledger of a transaction (Home in exported names) is the one whose log decides its two-phase commit.
-//   - A share is the part of a decision that concerns one ledger.
-//   - A prepare is a share that a ledger has voted to commit, and whose outcome it awaits ([Prepare]). A commit is settled once
+//   - A branch of a transaction (Share in exported names) is the part of its decision that concerns one ledger.
+//   - A prepare is a branch that a ledger has voted to commit, and whose outcome it awaits ([Prepare]). A commit is settled once
 //     all participating ledgers have applied that outcome ([Settled]).
 //   - The decision of a transaction that spans ledgers is identified by its hash, a [Sum]. A [Tally] counts the transactions that
 //     two ledgers have in common.
@@ -88,8 +88,8 @@
 //     snapshot that leaves the store's contents in the store's own files. The stream of a snapshot is the bytes that it writes.
 //   - A kind is the name of a type of grain or variable. A family is all variables of one kind. A state type is a grain kind
 //     together with a state number.
-//   - A [Mark] is a state's entry in a sorted list. A [Trail] receives the writes of each log entry, and a feed ([Ledger.Feed])
-//     receives its deltas.
+//   - A [Mark] is a state's entry in a sorted index (List in exported names). An entry listener ([Trail]) receives the writes of
+//     each log entry, and a feed ([Ledger.Feed]) receives its deltas.
 //   - A browser build uses the build tag martinelli_page. It needs the encodings in this package but runs no ledger, and omits
 //     the files that need SHA-256.
 //
@@ -180,10 +180,10 @@
 //
 //	decider    the commit rules; the prepares, unsettled commits and tallies of transactions that span ledgers (twoPhase)
 //	outcomes   the clients, and the outcomes of their transactions
-//	states     the committed states, in memory or in the Store; their lists, derived rows and deletion positions
+//	states     the committed states, in memory or in the Store; their sorted indexes, derived rows and deletion positions
 //	variables  the writer state of each variable; deltas that are new, not yet logged by all silos (outbox) or recent
 //	progress   the position, the hash and the format, and why the replica has halted
-//	watchers   the callbacks and the Trail that are notified of writes
+//	watchers   the callbacks and the entry listener that are notified of writes
 //
 // The core parts know nothing about devices, quotas, erasure and regions. The following parts implement those features on top of
 // the core parts:
@@ -210,7 +210,7 @@
 // [AllAttempts] aborts a transaction permanently. [Confirm] raises the horizon, and [End] drops the client. A Confirm with UpTo 0
 // only marks the client as active, or makes a ledger other than ledger 0 admit the client's number.
 //
-// In twoPhase, prepared holds this ledger's votes as a participant. For each state that those prepares have read, holds counts the
+// In twoPhase, prepared holds this ledger's votes as a participant. For each state that those prepares have read, locks counts the
 // prepares and points to the one that writes the state, if any. decided holds this ledger's commits as the coordinating ledger
 // until they are settled. A command that conflicts with a prepare gets the result [Held], and is sent again. Only a result with
 // Result.Decided lets a participant commit.
@@ -235,7 +235,7 @@
 // [Holder], which in the lock field means that the lock is free. The calls in queue wait for the turn, and those in lockQueue
 // have the turn and wait for the lock. An initiator whose attempt was aborted yields its turn, and queues to get it back.
 //
-// A table is a map that can be captured. The capture, of type view, reads a frozen map (base) and the changes made since it was
+// A table is a map that can be captured. The capture, a capturedTable, reads a frozen map (base) and the changes made since it was
 // frozen (overlay). ownRecords are system records that the ledger writes itself. Ledger.generation counts restores, so that code
 // which has released the lock can detect that the parts were replaced. Errors of the [Store] are often ignored where they occur:
 // the store remembers the first error, and the ledger is halted from then on. progress.haltOn halts the ledger on an [Unknown]
@@ -267,10 +267,10 @@
 // # Storage layout
 //
 // A ledger with a [Store] keeps application states in the store, and system records in memory. The store also contains ordered
-// [Rows]: the lists ([Lister]), the rows of indexes ([Derived]), the receipts of devices and the log of a region. A write changes
-// the state and its rows together, so a [Ledger.Checkpoint] has all of them as of one moment. A [Ledger.Snapshot] writes states,
-// receipts and the region's log as one stream, but no lists: a restore rebuilds the lists from the states. [AllStored] declares
-// how backups, exports and erasures treat each record.
+// [Rows]: the sorted indexes ([Lister]), the indexes that the application's code computes ([Derived]), the receipts of devices
+// and the log of a region. A write changes the state and its rows together, so a [Ledger.Checkpoint] has all of them as of one
+// moment. A [Ledger.Snapshot] writes states, receipts and the region's log as one stream, but no sorted indexes: a restore
+// rebuilds those from the states. [AllStored] declares how backups, exports and erasures treat each record.
 //
 // # Several ledgers
 //
@@ -280,7 +280,7 @@
 //
 //  1. The coordinating ledger is ledger 0 if the transaction touches it, and otherwise the ledger of the first write. So ledger 0
 //     never holds a prepare.
-//  2. Each other ledger logs a [Prepare], and votes to commit if the reads of its share are committed and current. Until the
+//  2. Each other ledger logs a [Prepare], and votes to commit if the reads of its branch are committed and current. Until the
 //     prepare is finished, no other transaction writes the states that it has read, and loads and validations wait for the states
 //     that it writes.
 //  3. The coordinating ledger logs the commit ([Conclude]), or an [Abort] after a vote to abort. Participants are told only what

@@ -19,7 +19,7 @@ func deletedFamily(kind string) StateKey {
 }
 
 // hashedName returns the name that replaces a deleted variable in receipts and pushes, so that its key is not stored again. The
-// name contains two hashes: a short one, under which tombstones keep their counts, and the tag.
+// name contains two hashes: a short one, under which tombstones keep their counts of processed changes, and the tag.
 func hashedName(variable wire.ID) wire.ID {
 	tag := TagOf(variable)
 	return wire.NewID(deletedKind, shortName(variable).Key()+"/"+hex.EncodeToString(tag[:]))

@@ -2428,7 +2428,7 @@ func putOutcomeRecord(b []byte, v *outcomeRecord) []byte {
 	if v.hasReply {
 		b = protowire.AppendBytes(append(b, 0x1a), v.bytes)
 	}
-	b = wire.AppendBool(b, 4, v.part)
+	b = wire.AppendBool(b, 4, v.causedCommit)
 	return b
 }
 
@@ -2457,7 +2457,7 @@ func consumeOutcomeRecord(b []byte, v *outcomeRecord) (err error) {
 		case 4:
 			var x bool
 			x, err = flagOf(f)
-			v.part = x
+			v.causedCommit = x
 		default:
 			err = unknownField(f)
 		}

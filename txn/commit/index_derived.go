@@ -15,8 +15,8 @@ import (
 // state number (stateTypeOf). Each Derived is registered under a name that its caller chooses.
 
 // Derived is a set of rows that a silo derives from the states of one kind and number, using the application's code. That code
-// may be slow, so the ledger does not call it, and only queues each write. The rows and the queue are stored alongside the lists,
-// so a checkpoint has them and the states as of the same moment. They may differ between replicas.
+// may be slow, so the ledger does not call it, and only queues each write. The rows and the queue are stored alongside the sorted
+// indexes ([Lister]), so a checkpoint has them and the states as of the same moment. They may differ between replicas.
 //
 // Only one goroutine may change a Derived, but any goroutine may capture it. All methods fail after the ledger has been restored.
 type Derived struct {
@@ -37,11 +37,11 @@ var ErrRestored = errors.New("the ledger was restored")
 
 // derivedQueues holds the rows of every Derived of a ledger, and queues writes for them. The zero value is empty.
 type derivedQueues struct {
-	rows       Rows              // shared with the lists
+	rows       Rows              // shared with the sorted indexes
 	stateTypes map[string]string // by name; the value is empty while the rows of that name are being dropped
 }
 
-// open loads the registered names from rows, which are shared with the lists and may be nil.
+// open loads the registered names from rows, which are shared with the sorted indexes and may be nil.
 func (q *derivedQueues) open(rows Rows) {
 	if rows == nil {
 		return
@@ -100,7 +100,7 @@ func (q *derivedQueues) queue(w Write, pos uint64) {
 			value = "=" + string(w.Value)
 		}
 
-		q.rows.PutRow(listKey(derivedRow, name)+queuedRow+encodePosition(pos)+w.Key.Grain.Key(), value)
+		q.rows.PutRow(indexKey(derivedRow, name)+queuedRow+encodePosition(pos)+w.Key.Grain.Key(), value)
 	}
 }
 
@@ -131,7 +131,7 @@ func (l *Ledger) Derive(ctx context.Context, name, kind string, state uint32) (*
 
 func (l *Ledger) registerDerived(name, stateType string) *Derived {
 	l.states.derived.register(name, stateType)
-	return &Derived{l, l.generation, listKey(derivedRow, name)}
+	return &Derived{l, l.generation, indexKey(derivedRow, name)}
 }
 
 // DropDerived removes the rows of a name, a few at a time.

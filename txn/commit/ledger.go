@@ -135,7 +135,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 
 	for _, c := range cmds {
 		// The ledger keeps recent deltas from the first decision with Decision.Late set on, whether that is a whole transaction
-		// or a share.
+		// or one ledger's branch of it.
 		if d, ok := c.(*Decision); ok && d.Late || !ok && ShareOf(c).Late {
 			l.variables.recent.begin(prevPos)
 		}
@@ -149,7 +149,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	result = l.scratch.encode(results)
 	l.progress.extendHash(entry, result, l.variables.undrained[firstDelta:])
 	l.notifyFeed(l.variables.undrained[firstDelta:], false)
-	l.watchers.notifyTrail(l.progress.point())
+	l.watchers.notifyEntryListener(l.progress.point())
 
 	if l.regions.changed {
 		l.notifyRegionWatchers()
@@ -175,7 +175,7 @@ func (l *Ledger) haltErr() error {
 }
 
 // applyCommand dispatches a command to the part that applies it. Pointers are commands that were decoded into the scratch. The
-// argument true for decide means that the decision is a whole transaction rather than one ledger's share of it.
+// argument true for decide means that the decision is a whole transaction rather than one ledger's branch of it.
 func (l *Ledger) applyCommand(c Command) Result {
 	switch c := c.(type) {
 	case *Decision:
@@ -209,7 +209,7 @@ func (l *Ledger) applyCommand(c Command) Result {
 	case Left:
 		return l.variables.outbox.leave(c)
 	case MarkView:
-		return l.states.ownRecords().markView(c)
+		return l.states.ownRecords().recordView(c)
 	case HandIn:
 		return l.pushes.apply(c)
 	case Erase:

@@ -20,8 +20,8 @@ type Config struct {
 	// is Invalid.
 	EffectAs func(variable wire.ID, writerState, op []byte, n *crdt.Naming) (delta, newWriterState []byte, err error)
 	// Exact returns the lattice (a variable's type) whose effects, under [Actor], replace the three functions above in entries of
-	// [ExactFormat]. If it is nil or returns no lattice, those functions apply. Its errors are treated like those of Effect.
-	// Global variables use only Exact.
+	// [ExactFormat]. Those effects refuse an amount that would overflow a counter. If it is nil or returns no lattice, those
+	// functions apply. Its errors are treated like those of Effect. Global variables use only Exact.
 	Exact func(variable wire.ID, op []byte) (wire.ExactLattice, error)
 	// CanJoin returns an *Unknown if this build cannot store a delta from another region. The ledger then halts, as it does for
 	// an operation that requires another build. Other errors are ignored. CanJoin may be nil.
@@ -50,7 +50,7 @@ type Config struct {
 	Number int
 	// NewStore returns an empty store. If it is nil, all states are kept in memory. This field may differ between replicas.
 	NewStore func() Store
-	// Lister is zero for a ledger without lists. This field may also differ between replicas.
+	// Lister is zero for a ledger without sorted indexes. This field may also differ between replicas.
 	Lister Lister
 }
 

@@ -12,8 +12,8 @@ import (
 // steps are:
 //
 //  1. No earlier outcome forbids the attempt (mayCommit), and the decision is well formed (check).
-//  2. No prepare of another transaction conflicts with it (checkPrepares). If one does, the result is Held. A share may fail
-//     instead.
+//  2. No prepare of another transaction conflicts with it (checkPrepares). If one does, the result is Held. A branch of a
+//     transaction that spans ledgers may fail instead.
 //  3. Each version that was read is current, and no variable that was read has changed since.
 //  4. The patches among the writes apply cleanly, and the operations on variables yield deltas (effectsOf).
 //  5. Only then does decide change states and variables, and record the commit. So a transaction takes effect completely or not
@@ -39,7 +39,7 @@ type decider struct {
 	values   byteCopier
 }
 
-// decide commits d if it is allowed to. isWhole is true if d is the whole transaction rather than one ledger's share.
+// decide commits d if it is allowed to. isWhole is true if d is the whole transaction rather than one ledger's branch.
 func (b *decider) decide(d Decision, isWhole bool) Result {
 	if refusal, ok := b.checkDecision(d, isWhole); !ok {
 		return refusal

@@ -12,7 +12,7 @@ type faults struct {
 	ignoreRecentDeltas mutations.Switch                               // operations observe only what their replica had
 
 	commitTwice             mutations.Switch // an attempt may commit after another attempt of its transaction has
-	ignoreReadHolds         mutations.Switch // a single-ledger transaction overwrites what a prepare has only read
+	ignoreReadLocks         mutations.Switch // a single-ledger transaction overwrites what a prepare has only read
 	validateIgnoresPrepares mutations.Switch // Validate ignores prepares
 	cutIgnoresPrepares      mutations.Switch // Cut ignores prepares
 	ignoreDeletions         mutations.Switch // Router.Validate ignores deletions between its two rounds: see deletionWatermarks

@@ -6,8 +6,8 @@ package commit
 // client_numbers.go.
 //
 // A decision may still be in flight when somebody asks for its outcome. So inquire records the abort before it answers Aborted,
-// and mayCommit refuses that decision when it arrives. The same applies to an external call whose transactions (its parts) have
-// ids of their own: once the call is aborted no part commits, and once a part has committed the call counts as committed.
+// and mayCommit refuses that decision when it arrives. The same applies to an external call that causes transactions with ids of
+// their own: once the call is aborted none of them commits, and once one of them has committed the call counts as committed.
 
 // outcomes remembers the clients of a ledger and the outcomes of their transactions, so that a retry, a duplicate and an inquiry
 // all get the same answer. Its memory is bounded: an id whose outcome was dropped is Forgotten, and can never commit again.
@@ -28,11 +28,11 @@ func newOutcomes(c *Config, p *progress, f *faults) *outcomes {
 
 // storedOutcome is the stored outcome of one transaction.
 type storedOutcome struct {
-	committed bool
-	part      bool // the id belongs to a call, and another transaction has committed as a part of that call
-	hasReply  bool
-	n         uint32 // the attempt that committed, or the last aborted attempt
-	reply     storedReply
+	committed    bool
+	causedCommit bool // the id belongs to a call, and a transaction that the call caused has committed under another id
+	hasReply     bool
+	n            uint32 // the attempt that committed, or the last aborted attempt
+	reply        storedReply
 }
 
 // result builds the result of a command about a committed transaction.
@@ -75,8 +75,9 @@ func (o *outcomes) mayCommit(a, call Attempt) (refusal Result, ok bool) {
 	return Result{}, true
 }
 
-// callHasEnded reports whether the parts of this execution of a call can no longer commit, because the call was reported as
-// aborted or was retried. It returns false if the call's outcome is forgotten, because work that the call has begun may continue.
+// callHasEnded reports whether the transactions that this execution of a call has caused can no longer commit, because the call
+// was reported as aborted or was retried. It returns false if the call's outcome is forgotten, because work that the call has
+// begun may continue.
 func (o *outcomes) callHasEnded(call Attempt) bool {
 	k, ok := o.byID.get(call.ID)
 	return !call.IsZero() && ok && k.n >= call.N
@@ -92,18 +93,18 @@ func (o *outcomes) refuse(a Attempt, r Result) Result {
 // commit records that a decision has committed.
 func (o *outcomes) commit(d *Decision) {
 	o.keep(d.Attempt.ID, storedOutcome{committed: true, n: d.Attempt.N, hasReply: d.HasReply, reply: newStoredReply(d.Reply)})
-	o.notePart(d.Call.ID)
+	o.noteCausedCommit(d.Call.ID)
 }
 
-// notePart records that a part of a call has committed, if the call's outcome is still remembered.
-func (o *outcomes) notePart(call ID) {
+// noteCausedCommit records that a transaction which a call caused has committed, if the call's outcome is still remembered.
+func (o *outcomes) noteCausedCommit(call ID) {
 	c, known := o.clients.get(call.Client)
 	if call.IsZero() || !known || call.Seq <= c.horizon || call.Seq > maxSeq {
 		return
 	}
 
 	k, _ := o.byID.get(call)
-	k.part = true
+	k.causedCommit = true
 	o.keep(call, k)
 }
 
@@ -120,9 +121,9 @@ func (o *outcomes) inquire(q Inquire) Result {
 	}
 
 	k, ok := o.byID.get(q.ID)
-	// A committed part counts only for an inquiry about all attempts. An inquiry about one attempt comes from a coordinator,
-	// which is asking about its own transaction.
-	if ok && (k.committed || k.part && q.N == 0) {
+	// The commit of a transaction that the call caused counts only for an inquiry about all attempts. An inquiry about one
+	// attempt comes from a coordinator, which is asking about its own transaction.
+	if ok && (k.committed || k.causedCommit && q.N == 0) {
 		return k.result(Committed, q.ID)
 	}
 	if !ok && q.ID.Seq > c.highest && q.ID.Seq-c.highest > uint64(o.config.Window) {
@@ -167,18 +168,18 @@ func (o *outcomes) peek(q Peek) Result {
 	if !known && !o.isNew(q.ID.Client) || q.ID.Seq <= c.horizon {
 		return Result{Code: Forgotten, Attempt: Attempt{ID: q.ID}}
 	}
-	if k, _ := o.byID.get(q.ID); k.committed || k.part && q.Parts {
+	if k, _ := o.byID.get(q.ID); k.committed || k.causedCommit && q.Parts {
 		return k.result(Committed, q.ID)
 	}
 
 	return Result{Code: Done, After: c.highest}
 }
 
-// keep records an outcome of a known client, and forgets the oldest outcomes that no longer fit. It never clears the flag part.
+// keep records an outcome of a known client, and forgets the oldest outcomes that no longer fit. It never clears causedCommit.
 func (o *outcomes) keep(id ID, k storedOutcome) {
 	c, _ := o.clients.get(id.Client)
 	old, existed := o.byID.get(id)
-	k.part = k.part || old.part
+	k.causedCommit = k.causedCommit || old.causedCommit
 
 	if !existed {
 		if c.records == 0 || id.Seq < c.lowest {
@@ -211,7 +212,7 @@ func (o *outcomes) keep(id ID, k storedOutcome) {
 
 // dropReplies drops the replies of a client's lowest sequence numbers until the remaining replies fit. A reply of size bytes has
 // just been stored for id. The search resumes at c.firstReplySeq, because no lower sequence number has a reply. The outcomes are
-// kept: a call that was reported as aborted may still be running, and no part of it may commit.
+// kept: a call that was reported as aborted may still be running, and none of its transactions may commit.
 func (o *outcomes) dropReplies(id ID, size int, c *client) {
 	if size > 0 {
 		c.firstReplySeq = min(c.firstReplySeq, id.Seq)

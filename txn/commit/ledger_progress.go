@@ -12,7 +12,7 @@ type progress struct {
 	pos    uint64   // position of the entry that is being applied, or else of the last entry
 	hash   uint64   // hash chain over entries, results and deltas
 	format byte     // the snapshot format; it rises only as entries require, so that older builds can read snapshots for as long as possible
-	exact  bool     // the entry that is being applied has ExactFormat
+	exact  bool     // the entry that is being applied has ExactFormat or later, so amounts that would overflow a counter are refused
 	halted *Unknown // why no further entries are applied
 }
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// These functions turn one ledger into several, and back. A restore splits the ledger of a backup (Part, Shed), and a backup
-// merges all ledgers into one (Absorb). They are only for ledgers that are not yet applying a log. If a store fails during one of
-// them, its ledger halts.
+// These functions turn one ledger into several (shards), and back. A restore splits the ledger of a backup (Part, Shed), and a
+// backup merges all ledgers into one (Absorb). They are only for ledgers that are not yet applying a log. If a store fails during
+// one of them, its ledger halts.
 
 // Part returns the initial contents of a ledger other than ledger 0, at position 0. The new ledger has the states for which
 // ledgerOf returns number, and all outcomes, so that no attempt that has ended can commit there.
@@ -15,16 +15,16 @@ func (l *Ledger) Part(number int, ledgerOf func(StateKey) int) *Ledger {
 	s := l.Snapshot()
 	defer s.Release()
 
-	part := NewLedger(Config{Number: number, Window: l.config.Window, Clients: l.config.Clients, KeptBytes: l.config.KeptBytes, NewStore: l.config.NewStore})
-	part.outcomes.copyFrom(&s.outcomes)
+	shard := NewLedger(Config{Number: number, Window: l.config.Window, Clients: l.config.Clients, KeptBytes: l.config.KeptBytes, NewStore: l.config.NewStore})
+	shard.outcomes.copyFrom(&s.outcomes)
 
 	_ = s.eachState(func(key StateKey, st state) {
 		if ledgerOf(key) == number {
-			part.states.put(key, st)
+			shard.states.put(key, st)
 		}
 	})
 
-	return part
+	return shard
 }
 
 // Shed drops the states for which ledgerOf returns a number other than 0. Call it after [Ledger.Part] has copied them.
@@ -42,9 +42,9 @@ func (l *Ledger) Shed(ledgerOf func(StateKey) int) {
 	})
 }
 
-// Absorb merges all other ledgers into ledger 0. parts are ledgers 1 and up, in order. All ledgers must be as of the same moment.
+// Absorb merges all other ledgers into ledger 0. shards are ledgers 1 and up, in order. All ledgers must be as of the same moment.
 // A prepare takes effect if its coordinating ledger (Prepare.Home) had committed it by then.
-func (l *Ledger) Absorb(parts []*Ledger) error {
+func (l *Ledger) Absorb(shards []*Ledger) error {
 	if l.config.Number != 0 {
 		return errors.New("commit: only ledger 0 absorbs others")
 	}
@@ -52,8 +52,8 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 	snapshots := []*Snapshot{l.Snapshot()}
 	snapshots[0].Release() // only its twoPhase field is needed, which is a copy; snapshots is indexed by ledger number
 
-	for _, part := range parts {
-		s := part.Snapshot()
+	for _, shard := range shards {
+		s := shard.Snapshot()
 		defer s.Release()
 		snapshots = append(snapshots, s)
 	}
@@ -68,7 +68,7 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 
 		for a, p := range s.twoPhase.prepared {
 			if p.Home >= len(snapshots) {
-				return fmt.Errorf("commit: ledger %d has prepared %v for ledger %d, and there are %d", i+1, a, p.Home, len(parts))
+				return fmt.Errorf("commit: ledger %d has prepared %v for ledger %d, and there are %d", i+1, a, p.Home, len(shards))
 			}
 
 			if hasCommitted(snapshots[p.Home].twoPhase.decided, a, p.Sum) {

@@ -66,11 +66,11 @@ func (t *table[K, V]) removeBase(k K) {
 	}
 }
 
-// capture returns a view of the table's current contents. Its cost is proportional to the changes since the oldest unreleased
-// capture, and is zero if there is no such capture.
-func (t *table[K, V]) capture() view[K, V] {
+// capture returns a read-only copy of the table's current contents. Its cost is proportional to the changes since the oldest
+// unreleased capture, and is zero if there is no such capture.
+func (t *table[K, V]) capture() capturedTable[K, V] {
 	t.frozen++
-	v := view[K, V]{base: t.base, overlay: maps.Clone(t.overlay)}
+	v := capturedTable[K, V]{base: t.base, overlay: maps.Clone(t.overlay)}
 	if t.overlay == nil {
 		t.overlay = map[K]change[V]{}
 	}
@@ -96,18 +96,17 @@ func (t *table[K, V]) release() {
 	t.overlay = nil
 }
 
-// view is a captured table, and is unrelated to dataflow views and membership views. It is safe to read concurrently with changes
-// to the table.
-type view[K comparable, V any] struct {
+// capturedTable is a table at one moment. It is safe to read concurrently with changes to the table.
+type capturedTable[K comparable, V any] struct {
 	base    map[K]V
 	overlay map[K]change[V]
 }
 
-func (v view[K, V]) get(k K) (V, bool) {
+func (v capturedTable[K, V]) get(k K) (V, bool) {
 	return (&table[K, V]{base: v.base, overlay: v.overlay}).get(k)
 }
 
-func (v view[K, V]) all(yield func(K, V) bool) {
+func (v capturedTable[K, V]) all(yield func(K, V) bool) {
 	for k, b := range v.base {
 		if _, changed := v.overlay[k]; changed {
 			continue

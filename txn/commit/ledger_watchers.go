@@ -12,8 +12,8 @@ type watchers struct {
 	watched       uint32 // the state number whose writes are reported to watch
 	watch         func(grain wire.ID)
 	writeWatchers []*func([]Write)
-	trail         Trail
-	steps         []TrailStep // of the entry that is being applied, if there is a trail
+	entryListener Trail
+	steps         []TrailStep // of the entry that is being applied, if there is an entry listener
 }
 
 func (w *watchers) setWatch(number uint32, f func(grain wire.ID)) {
@@ -44,7 +44,7 @@ func (w *watchers) notifyWrites(writes []Write) {
 // notifyRestored is called when a snapshot has replaced all states.
 func (w *watchers) notifyRestored(at Point) {
 	w.notifyWrites(nil)
-	w.setTrail(w.trail, at)
+	w.setEntryListener(w.entryListener, at)
 	if w.watch != nil {
 		w.watch(wire.ID{})
 	}

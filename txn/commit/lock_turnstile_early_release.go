@@ -46,7 +46,7 @@ func (p *earlyRelease) endStreak() {
 }
 
 // Returned records that a call of an attempt has left, and reports whether the attempt should release the lock early.
-func (t *Turnstile) Returned(a Attempt) (pass bool) {
+func (t *Turnstile) Returned(a Attempt) (shouldRelease bool) {
 	if t.lock.Attempt != a {
 		return false
 	}

@@ -115,7 +115,7 @@ func (l *Ledger) Cut(reads []Read, checks []Check, maxBytes int) (_ []Value, _ S
 	defer l.mu.RUnlock()
 
 	for i, r := range reads {
-		if l.decider.twoPhase.holds[r.Key].writer != nil && !l.faults.cutIgnoresPrepares.On() {
+		if l.decider.twoPhase.locks[r.Key].writer != nil && !l.faults.cutIgnoresPrepares.On() {
 			return nil, Since{}, false
 		}
 		s, _ := l.states.get(r.Key)

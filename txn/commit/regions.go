@@ -89,8 +89,8 @@ func (r *regions) apply(c Command) Result {
 	case Republish:
 		return r.republish(c)
 	case Tidy:
-		defer r.tidyDeleted()
-		return r.tidyStage().result()
+		defer r.scrubNextBatch()
+		return r.processStagedChunk().result()
 	case Purge:
 		if !r.Has().Covers(c.Done) {
 			return invalid("an erasure that was not applied cannot have been carried out")

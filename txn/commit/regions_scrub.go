@@ -43,8 +43,8 @@ func (r *regions) drop(kinds []string) {
 	}
 }
 
-// tidyDeleted performs one batch of the work that [Region.Scrubbing] reports.
-func (r *regions) tidyDeleted() {
+// scrubNextBatch performs one batch of the work that [Region.Scrubbing] reports.
+func (r *regions) scrubNextBatch() {
 	if len(r.unscrubbed) > 0 {
 		from := r.unscrubbed[0]
 		r.unscrubbed = r.unscrubbed[1:]

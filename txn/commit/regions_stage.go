@@ -11,7 +11,8 @@ import "slices"
 //  2. stage stores each further chunk, in order, without making it visible. So a transfer whose sender fails has no visible
 //     effect.
 //  3. The last chunk lists the origins, with the entries that the chunks add up to. Staged.Whole is then set.
-//  4. Each Tidy joins one chunk, without involving the sender (tidyStage). After the last chunk, the ledger adopts those origins.
+//  4. Each Tidy joins one chunk, without involving the sender (processStagedChunk). After the last chunk, the ledger adopts those
+//     origins.
 //
 // One command removes only a bounded number of rows. So discard only marks the chunks as stale, and later Tidy commands remove
 // them.
@@ -151,8 +152,8 @@ func (r *regions) checkOrigins(all []Origin) *LinkError {
 	return nil
 }
 
-// tidyStage removes or joins one chunk. After the last chunk, it adopts the sender's vector.
-func (r *regions) tidyStage() *LinkError {
+// processStagedChunk removes or joins one chunk. After the last chunk, it adopts the sender's vector.
+func (r *regions) processStagedChunk() *LinkError {
 	switch s := &r.Stage; {
 	case s.removed < s.stale:
 		s.removed++

@@ -16,10 +16,9 @@ import (
 )
 
 // This file commits and validates transactions in a cluster with several ledgers. A silo's coordinator (txn/host) calls
-// Router.Decide. A decision that concerns one ledger is sent there unchanged. Any other decision is split into one part per
-// ledger (a share), and commits in two phases: the participants prepare (vote), and the coordinating ledger logs the commit
-// (conclude) or an abort. The caller then sends Finish to the participants. If the router crashes, twophase_recovery.go completes
-// its work.
+// Router.Decide. A decision that concerns one ledger is sent there unchanged. Any other decision is split into one branch per
+// ledger, and commits in two phases: the participants prepare (vote), and the coordinating ledger logs the commit (conclude) or
+// an abort. The caller then sends Finish to the participants. If the router crashes, twophase_recovery.go completes its work.
 
 // Request asks the leader of one ledger either to append Commands as one entry, or to validate Reads and Checks.
 type Request struct {
@@ -133,34 +132,34 @@ func (r Router) split(d Decision, coordinating int, sum Sum, extra []Command) (C
 		return d, nil
 	}
 
-	coordinatingShare := d
-	coordinatingShare.Reads = nil
-	coordinatingShare.Writes = nil
+	coordinatingBranch := d
+	coordinatingBranch.Reads = nil
+	coordinatingBranch.Writes = nil
 
-	shares := map[int]*Decision{coordinating: &coordinatingShare}
-	share := func(k StateKey) *Decision {
+	branches := map[int]*Decision{coordinating: &coordinatingBranch}
+	branchOf := func(k StateKey) *Decision {
 		n := r.LedgerOf(k)
-		if shares[n] == nil {
-			shares[n] = &Decision{Attempt: d.Attempt}
+		if branches[n] == nil {
+			branches[n] = &Decision{Attempt: d.Attempt}
 		}
-		return shares[n]
+		return branches[n]
 	}
 
 	for _, x := range d.Reads {
-		s := share(x.Key)
+		s := branchOf(x.Key)
 		s.Reads = append(s.Reads, x)
 	}
 
 	for _, x := range d.Writes {
-		s := share(x.Key)
+		s := branchOf(x.Key)
 		s.Writes = append(s.Writes, x)
 	}
 
-	delete(shares, coordinating)
-	c := Conclude{Share: coordinatingShare, Sum: sum, Participants: slices.Sorted(maps.Keys(shares)), Counted: r.Counts, Hashed: r.Hashes}
+	delete(branches, coordinating)
+	c := Conclude{Share: coordinatingBranch, Sum: sum, Participants: slices.Sorted(maps.Keys(branches)), Counted: r.Counts, Hashed: r.Hashes}
 	prepares := make([]Request, len(c.Participants))
 	for i, n := range c.Participants {
-		prepares[i] = request(n, append([]Command{Prepare{Share: *shares[n], Home: coordinating, Sum: sum}}, extra...)...)
+		prepares[i] = request(n, append([]Command{Prepare{Share: *branches[n], Home: coordinating, Sum: sum}}, extra...)...)
 	}
 
 	return c, prepares

@@ -12,10 +12,10 @@ const maxCutAttempts = 4
 // during the call. In the reply, Stale contains the versions that differ from those in reads, and Since is the first answer of
 // ledger 0, if ledger 0 takes part.
 //
-// Ledgers share no clock. So Cut reads all ledgers, then reads one of them again (the pivot), preferably one that has changed,
-// and then checks that the others are unchanged. Their values then held both before and after the read of the pivot, which is the
-// moment of the cut. If states in two ledgers keep changing, the reply is NoCut. It is CutAt only if ledger 0 was the only ledger
-// read. Otherwise the moment is at or after the position in Since (CutAfter).
+// Ledgers share no clock. So Cut reads all ledgers, then reads one of them again (the reference ledger), preferably one that has
+// changed, and then checks that the others are unchanged. Their values then held both before and after the read of the reference
+// ledger, which is the moment of the cut. If states in two ledgers keep changing, the reply is NoCut. It is CutAt only if ledger
+// 0 was the only ledger read. Otherwise the moment is at or after the position in Since (CutAfter).
 func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
 	x := cutCall{logs: logs, requests: r.validationRequests(reads, checks), absences: map[int]Absence{}}
 	all := make([]int, len(x.requests))
@@ -39,14 +39,14 @@ func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
 			return Reply{}
 		}
 
-		pivot := 0
+		reference := 0
 		if len(changed) > 0 {
-			pivot = changed[attempts%len(changed)]
+			reference = changed[attempts%len(changed)]
 		}
 
-		_, ok = x.ask([]int{pivot})
+		_, ok = x.ask([]int{reference})
 		if ok {
-			changed, ok = x.ask(slices.Delete(slices.Clone(all), pivot, pivot+1))
+			changed, ok = x.ask(slices.Delete(slices.Clone(all), reference, reference+1))
 		}
 
 		if !ok {

@@ -14,17 +14,17 @@ import "cmp"
 //  3. Have all ledgers record that abort. A ledger may answer Committed instead, for a decision that has arrived since step 1.
 //  4. If a ledger had already aborted all attempts, record that in all ledgers too.
 //
-// With Parts set, a call counts as committed if any transaction that is a part of it has committed. This applies to inquiries
+// With Parts set, a call counts as committed if any transaction that it caused has committed. This applies to inquiries
 // about all attempts.
 
 // Inquire returns the result that a single ledger would return. The caller does not know which ledger coordinates a transaction,
-// and each attempt and each part of a call may have a different one. So every ledger records the abort before the answer is
+// and each attempt and each transaction of a call may have a different one. So every ledger records the abort before the answer is
 // Aborted.
 func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
-	parts := q.N == 0
+	includeCaused := q.N == 0
 
-	// Peek first, so that an inquiry about a committed call aborts nothing: the call may have more parts to run.
-	peeks := logs.Ask(r.toAll(Peek{ID: q.ID, Parts: parts})...)
+	// Peek first, so that an inquiry about a committed call aborts nothing: the call may have more transactions to run.
+	peeks := logs.Ask(r.toAll(Peek{ID: q.ID, Parts: includeCaused})...)
 	live, _ := r.Zero.Knows(q.ID.Client)
 	var highest uint64
 	for n := range peeks {
@@ -35,7 +35,7 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 		}
 
 		if isRetryable(peeks[n].Err) {
-			peeks[n] = askUntilAnswered(logs, request(n, Peek{ID: q.ID, Parts: parts}))[0]
+			peeks[n] = askUntilAnswered(logs, request(n, Peek{ID: q.ID, Parts: includeCaused}))[0]
 		}
 
 		if peeks[n].Err != nil {
@@ -60,7 +60,7 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 
 	lastAborted := Attempt{ID: q.ID, N: cmp.Or(q.N, AllAttempts)}
 	if q.Past > 0 { // ledger 0 assigns the attempt numbers; the Abort makes it accept a sequence number that is far ahead of those it has seen
-		reply := askUntilAnswered(logs, request(0, Abort{Attempt: Attempt{ID: q.ID, N: 1}, Parts: parts}, q))[0]
+		reply := askUntilAnswered(logs, request(0, Abort{Attempt: Attempt{ID: q.ID, N: 1}, Parts: includeCaused}, q))[0]
 		if reply.Err != nil {
 			return Result{}, unknown(reply.Err)
 		}
@@ -71,11 +71,11 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 		lastAborted = reply.Results[1].Attempt
 	}
 
-	a, err := r.abortAll(logs, Abort{Attempt: lastAborted, Parts: parts || lastAborted.N == AllAttempts && q.Past > 0})
+	a, err := r.abortAll(logs, Abort{Attempt: lastAborted, Parts: includeCaused || lastAborted.N == AllAttempts && q.Past > 0})
 	switch {
 	case err != nil || a.Code != Aborted || a.Attempt == lastAborted: // this result is final
 	case a.Attempt.N == AllAttempts: // another inquiry has reached only some ledgers, and may have been told Committed
-		a, err = r.abortAll(logs, Abort{Attempt: a.Attempt, Parts: parts || q.Past > 0})
+		a, err = r.abortAll(logs, Abort{Attempt: a.Attempt, Parts: includeCaused || q.Past > 0})
 	case q.Past > 0: // the attempts after the later abort belong to a coordinator that has taken over the transaction since
 		a.Attempt = lastAborted
 	}

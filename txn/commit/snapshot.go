@@ -29,7 +29,7 @@ type Snapshot struct {
 	at        Point
 	format    byte
 	outcomes  capturedOutcomes
-	states    view[StateKey, state]
+	states    capturedTable[StateKey, state]
 	stored    Captured // nil without a store, and in a checkpoint
 	files     Checkpoint
 	variables capturedVariables
@@ -183,7 +183,7 @@ type clientRecord struct {
 
 // outcomeRecord is the outcome of a transaction.
 //
-//pb:options decode=decodeOutcome 1=attempt,omitzero 2=committed,get=flagOf 3=bytes,name=reply,has=hasReply 4=part,get=flagOf
+//pb:options decode=decodeOutcome 1=attempt,omitzero 2=committed,get=flagOf 3=bytes,name=reply,has=hasReply 4=causedCommit,name=part,get=flagOf
 type outcomeRecord struct {
 	attempt Attempt // the attempt that committed, or the last aborted attempt
 	bytes   []byte

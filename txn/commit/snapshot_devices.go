@@ -13,7 +13,7 @@ import (
 
 // capturedDevices is the devices part of a snapshot.
 type capturedDevices struct {
-	all     view[deviceKey, device]
+	all     capturedTable[deviceKey, device]
 	expired expiredDevices
 	rows    CapturedRows // nil in a checkpoint
 	times   deviceTimes

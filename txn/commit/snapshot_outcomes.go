@@ -13,7 +13,7 @@ import (
 type capturedOutcomes struct {
 	nextClient uint64
 	clients    clients
-	byID       view[ID, storedOutcome]
+	byID       capturedTable[ID, storedOutcome]
 }
 
 func (o *outcomes) capture() capturedOutcomes {
@@ -59,7 +59,7 @@ func (o *outcomes) readClient(b []byte) error {
 
 func (o *outcomes) readOutcome(b []byte) error {
 	r, err := decodeOutcome(b)
-	if err != nil || r.part && o.progress.format < formatV3 {
+	if err != nil || r.causedCommit && o.progress.format < formatV3 {
 		return cmp.Or(err, errMalformed)
 	}
 
@@ -111,7 +111,7 @@ func (o *outcomes) copyFrom(s *capturedOutcomes) {
 
 // absorb merges the outcomes of another ledger into o. It also forgets whatever the other ledger has forgotten, because a
 // forgotten transaction may have committed there. If both have an outcome for the same id, a commit wins, and otherwise the later
-// abort. storedOutcome.part stays set if either outcome has it.
+// abort. storedOutcome.causedCommit stays set if either outcome has it.
 func (o *outcomes) absorb(s *capturedOutcomes) {
 	for _, n := range slices.Collect(o.clients.numbers()) {
 		c, _ := o.clients.get(n)
@@ -129,13 +129,13 @@ func (o *outcomes) absorb(s *capturedOutcomes) {
 		}
 
 		k, _ := o.byID.get(id)
-		part := k.part || other.part
+		causedCommit := k.causedCommit || other.causedCommit
 		if !k.committed && (other.committed || other.n > k.n) {
 			k = other
 		}
 
-		k.part = part
-		if part {
+		k.causedCommit = causedCommit
+		if causedCommit {
 			o.progress.raiseFormat(formatV3)
 		}
 

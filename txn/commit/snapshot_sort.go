@@ -17,7 +17,7 @@ type pair[K, V any] struct {
 }
 
 // sortedByID yields outcomes in the order of their ids.
-func sortedByID(v view[ID, storedOutcome]) iter.Seq2[ID, storedOutcome] {
+func sortedByID(v capturedTable[ID, storedOutcome]) iter.Seq2[ID, storedOutcome] {
 	return func(yield func(ID, storedOutcome) bool) {
 		all := make([]pair[ID, storedOutcome], 0, len(v.base)+len(v.overlay))
 		for id, k := range v.all {

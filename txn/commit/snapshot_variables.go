@@ -15,7 +15,7 @@ import (
 
 // capturedVariables is the variables part of a snapshot.
 type capturedVariables struct {
-	writerState view[wire.ID, []byte]
+	writerState capturedTable[wire.ID, []byte]
 	logged      map[string]uint64 // see outbox
 	unlogged    capturedOutbox
 	recent      []capturedSegment

@@ -14,7 +14,7 @@ import (
 type states struct {
 	memory             *table[StateKey, state]
 	store              Store // may be nil
-	lists              lists
+	indexes            sortedIndexes
 	derived            derivedQueues
 	deletionWatermarks deletionWatermarks
 }
@@ -26,8 +26,8 @@ type state struct {
 
 func newStates(store Store, lister Lister) *states {
 	s := &states{memory: newTable[StateKey, state](), store: store}
-	s.lists.open(lister, store)
-	s.derived.open(s.lists.rows)
+	s.indexes.open(lister, store)
+	s.derived.open(s.indexes.rows)
 	return s
 }
 
@@ -64,7 +64,7 @@ func (s *states) commit(a Attempt, w Write, pos uint64) {
 }
 
 func (s *states) put(k StateKey, newState state) {
-	s.updateLists(k, newState.value)
+	s.updateIndexes(k, newState.value)
 	if s.isStored(k) {
 		s.store.Put(k, Value{newState.version, newState.value})
 	} else {
@@ -73,7 +73,7 @@ func (s *states) put(k StateKey, newState state) {
 }
 
 func (s *states) remove(k StateKey) {
-	s.updateLists(k, nil)
+	s.updateIndexes(k, nil)
 	if s.isStored(k) {
 		s.store.Remove(k)
 	} else {
@@ -81,9 +81,9 @@ func (s *states) remove(k StateKey) {
 	}
 }
 
-// updateLists is called before a state gets a value. An empty value is in no list.
-func (s *states) updateLists(k StateKey, value []byte) {
-	entriesFor := s.lists.entriesFuncOf(k)
+// updateIndexes is called before a state gets a value. An empty value is in no index.
+func (s *states) updateIndexes(k StateKey, value []byte) {
+	entriesFor := s.indexes.entriesFuncOf(k)
 	if entriesFor == nil {
 		return
 	}
@@ -96,7 +96,7 @@ func (s *states) updateLists(k StateKey, value []byte) {
 		newEntries = entriesFor(value)
 	}
 
-	s.lists.replaceEntries(k, oldEntries, newEntries)
+	s.indexes.replaceEntries(k, oldEntries, newEntries)
 }
 
 // err returns the first failure of the store.
@@ -115,7 +115,7 @@ func (s *states) close() {
 }
 
 // ownRecords are system records that the ledger writes itself, outside of any transaction. Their kinds begin with "martinelli.",
-// and their state number is wire.PlaceState. So they are kept in memory, appear in no list, and are preserved by the snapshots of
+// and their state number is wire.PlaceState. So they are kept in memory, appear in no index, and are preserved by the snapshots of
 // all releases.
 type ownRecords struct{ memory *table[StateKey, state] }
 
@@ -228,7 +228,7 @@ func (l *Ledger) States(each func(Write)) {
 }
 
 // captureTable returns the states that are in memory. isComplete reports whether there are no other states.
-func (l *Ledger) captureTable() (_ view[StateKey, state], isComplete bool, release func()) {
+func (l *Ledger) captureTable() (_ capturedTable[StateKey, state], isComplete bool, release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -253,7 +253,7 @@ func (l *Ledger) Grains(number uint32) (all []wire.ID) {
 	return all
 }
 
-func filterStates(v view[StateKey, state], matches func(StateKey) bool) iter.Seq2[StateKey, state] {
+func filterStates(v capturedTable[StateKey, state], matches func(StateKey) bool) iter.Seq2[StateKey, state] {
 	return func(yield func(StateKey, state) bool) {
 		v.all(func(k StateKey, s state) bool { return !matches(k) || yield(k, s) })
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // These are the commands of two-phase commit, for clusters with several ledgers. Router and Recovery send them, and
-// twophase_decider.go applies most of them. A share is the part of a decision that concerns one ledger. Only silos send these
-// commands. They require [view.Format] 5.
+// twophase_decider.go applies most of them. A branch of a transaction (Share) is the part of its decision that concerns one
+// ledger. Only silos send these commands. They require [view.Format] 5.
 
 // Sum is the SHA-256 hash of a transaction's whole decision. A client chooses the ids of its calls, and may use one twice. So
 // only the attempt and this hash together prove that a prepare belongs to the transaction that a coordinating ledger has
@@ -26,7 +26,7 @@ func decodeSum(f wire.Field) (none Sum, _ error) {
 	return Sum(b), nil
 }
 
-// Prepare asks a participant to check its share of a transaction, and to hold the states that the share reads and writes until
+// Prepare asks a participant to check its branch of a transaction, and to lock the states that the branch reads and writes until
 // [Finish]. The result Done is a vote to commit. Held means that the command must be sent again. Any other result is a vote to
 // abort.
 //
@@ -67,7 +67,7 @@ type Finish struct {
 //pb:options append=body decode=decodeAbort
 type Abort struct {
 	Attempt Attempt `pb:"1,omitzero"`
-	Parts   bool    `pb:"2"` // a call counts as committed if a part of it has
+	Parts   bool    `pb:"2"` // a call counts as committed if a transaction that it caused has committed
 	// Sum, if not zero, asks for Result.Decided. Bare omits the stored reply from the result.
 	Sum  Sum  `pb:"3,omitzero,get=decodeSum"`
 	Bare bool `pb:"4"`

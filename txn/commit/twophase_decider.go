@@ -6,7 +6,8 @@ import "slices"
 // Prepare. The coordinating ledger (Prepare.Home) logs a Conclude or an Abort. Then each participant logs a Finish, and the
 // coordinating ledger logs a Settled.
 //
-// A share is the part of a transaction's commit record that concerns one ledger, and a Sum is the hash of the whole record.
+// A branch of a transaction (Share) is the part of its commit record that concerns one ledger, and a Sum is the hash of the whole
+// record.
 //
 // Only the coordinating ledger's log decides: whichever of Conclude and Abort comes first there wins. The coordinating ledger
 // keeps a commit in twoPhase.decided until it is settled, even if outcomes forgets the client. So a participant that asks late is
@@ -16,16 +17,16 @@ import "slices"
 // checkPrepares checks whether d conflicts with a prepare. d must wait for a prepare that has read a state that d writes, or that
 // writes a state that d has read.
 //
-// isWhole is true if d is a whole transaction rather than one ledger's share. A share that has read the version which a prepare
-// replaces fails instead of waiting, and those reads are returned in conflicts. The share's transaction may hold states in other
+// isWhole is true if d is a whole transaction rather than one ledger's branch. A branch that has read the version which a prepare
+// replaces fails instead of waiting, and those reads are returned in conflicts. The branch's transaction may hold locks in other
 // ledgers, so waiting could cause a deadlock.
 func (b *decider) checkPrepares(d Decision, isWhole bool) (wait bool, conflicts []Read) {
-	if len(b.twoPhase.holds) == 0 {
+	if len(b.twoPhase.locks) == 0 {
 		return false, nil
 	}
 
 	for _, r := range d.Reads {
-		if b.twoPhase.holds[r.Key].writer == nil {
+		if b.twoPhase.locks[r.Key].writer == nil {
 			continue
 		}
 
@@ -36,8 +37,8 @@ func (b *decider) checkPrepares(d Decision, isWhole bool) (wait bool, conflicts 
 		wait = true
 	}
 
-	return wait || !(isWhole && b.faults.ignoreReadHolds.On()) && slices.ContainsFunc(d.Writes, func(w Write) bool {
-		return b.twoPhase.holds[w.Key].reads > 0
+	return wait || !(isWhole && b.faults.ignoreReadLocks.On()) && slices.ContainsFunc(d.Writes, func(w Write) bool {
+		return b.twoPhase.locks[w.Key].reads > 0
 	}), conflicts
 }
 
@@ -56,9 +57,9 @@ func (b *decider) prepare(c Prepare) Result {
 			return r
 		}
 
-		b.twoPhase.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: b.cloneValues(d.Writes)}, Home: c.Home, Sum: c.Sum})
+		b.twoPhase.addPrepare(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: b.cloneValues(d.Writes)}, Home: c.Home, Sum: c.Sum})
 
-		// The Trail receives the prepare as a step without writes.
+		// The entry listener (Trail) receives the prepare as a step without writes.
 		b.watchers.addStep(nil)
 		b.watchers.setLastStage(StagePrepared, c.Sum)
 	}
@@ -109,7 +110,7 @@ func (b *decider) finish(c Finish) Result {
 		}
 	}
 
-	// Refuse any later Prepare of this attempt. A delayed duplicate would hold states until it is recovered, and a Prepare of
+	// Refuse any later Prepare of this attempt. A delayed duplicate would lock states until it is recovered, and a Prepare of
 	// another transaction under the same name would give one version two values.
 	b.abort(Abort{Attempt: c.Attempt, Bare: true})
 	return Result{Code: Done}
@@ -157,12 +158,12 @@ func (b *decider) addToTally(increment Tally) {
 // addPreparedReads adds to stale the reads of states that a prepare writes, because the prepare's coordinating ledger may have
 // committed already. Reads of a version other than the current one are in stale already.
 func (b *decider) addPreparedReads(stale, reads []Read) []Read {
-	if len(b.twoPhase.holds) == 0 || b.faults.validateIgnoresPrepares.On() {
+	if len(b.twoPhase.locks) == 0 || b.faults.validateIgnoresPrepares.On() {
 		return stale
 	}
 
 	for _, r := range reads {
-		if current, _ := b.states.get(r.Key); b.twoPhase.holds[r.Key].writer != nil && current.version == r.Version {
+		if current, _ := b.states.get(r.Key); b.twoPhase.locks[r.Key].writer != nil && current.version == r.Version {
 			stale = append(stale, r)
 		}
 	}
@@ -183,7 +184,7 @@ func (b *decider) readPrepared(record []byte) error {
 		return errMalformed
 	}
 
-	b.twoPhase.hold(p)
+	b.twoPhase.addPrepare(p)
 	return nil
 }
 

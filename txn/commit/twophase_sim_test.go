@@ -435,7 +435,7 @@ func (w *twoPhaseWorld) backUp() (accounts []accountValue) {
 func (w *twoPhaseWorld) isIdle() bool {
 	return !slices.ContainsFunc(w.ledgers, func(l *Ledger) bool {
 		prepares, decisions := l.Pending()
-		return prepares+decisions+len(l.decider.twoPhase.holds) > 0
+		return prepares+decisions+len(l.decider.twoPhase.locks) > 0
 	})
 }
 
@@ -665,7 +665,7 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 			withCoin(w, true)
 			inLedgers(func(f *faults) { f.ignoreDeletions = true })(w)
 		},
-		"prepares hold reads":        inLedgers(func(f *faults) { f.ignoreReadHolds = true }),
+		"prepares hold reads":        inLedgers(func(f *faults) { f.ignoreReadLocks = true }),
 		"recovery of prepares":       func(w *twoPhaseWorld) { w.router.faults.noRecovery = true },
 		"recovery obeys the home":    func(w *twoPhaseWorld) { w.router.faults.presumeAbort = true },
 		"decisions outlive outcomes": inLedgers(func(f *faults) { f.forgetDecisions = true }),

@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// This file holds one ledger's state for two-phase commit, and twophase_decider.go contains the rules that change it. A prepare holds
-// the states that it reads and writes until it is finished. Its transaction may already have committed at the coordinating
+// This file holds one ledger's state for two-phase commit, and twophase_decider.go contains the rules that change it. A prepare
+// locks the states that it reads and writes until it is finished. Its transaction may already have committed at the coordinating
 // ledger, so readers call the Await methods first.
 
 // twoPhase is what a ledger knows about transactions that span several ledgers: its votes as a participant, and its commits as
 // the coordinating ledger. The zero value is empty.
 type twoPhase struct {
 	prepared map[Attempt]*prepared
-	holds    map[StateKey]hold
+	locks    map[StateKey]stateLock
 	decided  map[Attempt]decided // committed here, with the participants that may still ask
 	tallies  map[int]Tally       // keyed by the other ledger; only the counts and the hashes are set
 }
@@ -40,38 +40,38 @@ func hasCommitted(unsettled map[Attempt]decided, a Attempt, sum Sum) bool {
 	return ok && d.sum == sum
 }
 
-// hold records which prepares keep a state from changing: either one writer, or any number of readers.
-type hold struct {
+// stateLock records which prepares keep a state from changing: either one writer, or any number of readers.
+type stateLock struct {
 	writer *prepared
 	reads  int // the number of prepares that have read the state, including the writer
 }
 
-// hold records a prepare. The caller has checked that it conflicts with no other prepare, so a writer is the only holder of its
-// state. Each write has a read of the same state, so release can find all holds through the reads.
-func (s *twoPhase) hold(c Prepare) {
+// addPrepare records a prepare, and locks its states. The caller has checked that it conflicts with no other prepare, so a writer
+// is the only holder of its state. Each write has a read of the same state, so release can find all locks through the reads.
+func (s *twoPhase) addPrepare(c Prepare) {
 	if s.prepared == nil {
 		s.prepared = map[Attempt]*prepared{}
-		s.holds = map[StateKey]hold{}
+		s.locks = map[StateKey]stateLock{}
 	}
 
 	p := &prepared{Prepare: c, finished: make(chan struct{})}
 	s.prepared[c.Share.Attempt] = p
 
 	for _, r := range c.Share.Reads {
-		s.holds[r.Key] = hold{reads: s.holds[r.Key].reads + 1}
+		s.locks[r.Key] = stateLock{reads: s.locks[r.Key].reads + 1}
 	}
 
 	for _, w := range c.Share.Writes {
-		s.holds[w.Key] = hold{writer: p, reads: 1}
+		s.locks[w.Key] = stateLock{writer: p, reads: 1}
 	}
 }
 
 func (s *twoPhase) release(p *prepared) {
 	for _, r := range p.Share.Reads {
-		if n := s.holds[r.Key].reads; n > 1 {
-			s.holds[r.Key] = hold{reads: n - 1}
+		if n := s.locks[r.Key].reads; n > 1 {
+			s.locks[r.Key] = stateLock{reads: n - 1}
 		} else {
-			delete(s.holds, r.Key)
+			delete(s.locks, r.Key)
 		}
 	}
 
@@ -99,7 +99,7 @@ func (s *twoPhase) forgetCommits() {
 func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
 	for _, k := range keys {
 		l.mu.RLock()
-		p := l.decider.twoPhase.holds[k].writer
+		p := l.decider.twoPhase.locks[k].writer
 		l.mu.RUnlock()
 
 		if p == nil {
@@ -120,7 +120,7 @@ func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
 func (l *Ledger) AwaitState(ctx context.Context, state uint32) error {
 	var keys []StateKey
 	l.mu.RLock()
-	for k := range l.decider.twoPhase.holds {
+	for k := range l.decider.twoPhase.locks {
 		if k.State == state {
 			keys = append(keys, k)
 		}

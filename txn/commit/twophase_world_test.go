@@ -172,7 +172,7 @@ func (w *twoPhaseWorld) lead(t *task, r Request) Reply {
 			return Reply{}
 		}
 
-		if len(l.decider.twoPhase.holds) > 0 && t.chance(50) { // as AwaitReads may
+		if len(l.decider.twoPhase.locks) > 0 && t.chance(50) { // as AwaitReads may
 			t.sleep(20 * time.Millisecond)
 		}
 

@@ -35,8 +35,8 @@ type variables struct {
 	restored uint64
 
 	// These save allocations while an operation is applied.
-	borrowedPast operationPast
-	copier       byteCopier
+	borrowedHistory operationHistory
+	copier          byteCopier
 }
 
 // variableHooks is the only connection from the core parts, which decide transactions, to the other parts.

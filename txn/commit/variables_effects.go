@@ -45,7 +45,7 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 		o := d.Ops[0]
 		e.single = true
 		e.delta = Delta{Pos: v.progress.pos, Variable: o.Variable}
-		e.delta.Bytes, e.newWriterState, err = v.effect(v.writerStateOf(o.Variable), d.Late, operationPast{op: o})
+		e.delta.Bytes, e.newWriterState, err = v.effect(v.writerStateOf(o.Variable), d.Late, operationHistory{op: o})
 		if err == nil {
 			e.global, err = v.globalChanges(e.delta)
 		}
@@ -56,32 +56,32 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 	e.writerState = make(map[wire.ID][]byte, len(d.Ops))
 
 	// If Decision.Late is set, each operation also observes the earlier operations of the same transaction. ownDeltas collects
-	// their deltas. histories holds, for each variable, the writer state before each of those operations, under a name that the
-	// variable's type can look up (wire.ChangeNames).
+	// their deltas. stateHistories holds, for each variable, the writer state before each of those operations, under a name that
+	// the variable's type can look up (wire.ChangeNames).
 	ownDeltas := &deltaSegment{}
-	histories := map[wire.ID]*writerStateHistory{}
+	stateHistories := map[wire.ID]*writerStateHistory{}
 	for _, o := range d.Ops {
 		writerState, ok := e.writerState[o.Variable]
 		if !ok {
 			writerState = v.writerStateOf(o.Variable)
 		}
 
-		past := operationPast{op: o, earlierOps: ownDeltas}
+		history := operationHistory{op: o, earlierOps: ownDeltas}
 		if d.Late {
-			if histories[o.Variable] == nil {
-				histories[o.Variable] = &writerStateHistory{writerState: map[uint64][]byte{}}
+			if stateHistories[o.Variable] == nil {
+				stateHistories[o.Variable] = &writerStateHistory{writerState: map[uint64][]byte{}}
 			}
-			past.before = histories[o.Variable]
-			past.change = past.before.names.Next(o.Op)
+			history.before = stateHistories[o.Variable]
+			history.change = history.before.names.Next(o.Op)
 		}
 
-		delta, newWriterState, err := v.effect(writerState, d.Late, past)
+		delta, newWriterState, err := v.effect(writerState, d.Late, history)
 		if err != nil {
 			return effects{}, err
 		}
 
-		if past.change != 0 {
-			past.before.writerState[past.change] = writerState
+		if history.change != 0 {
+			history.before.writerState[history.change] = writerState
 		}
 		if v.storesWriterState(o.Variable, delta) {
 			e.writerState[o.Variable] = newWriterState
@@ -125,17 +125,17 @@ func (v *variables) globalChanges(deltas ...Delta) (global []GlobalChange, _ err
 }
 
 // effect calls the appropriate function in Config for one operation: the lattice from Exact if it applies, otherwise EffectAfter
-// if Decision.Late is set, and otherwise Effect. That function only borrows writerState and past. It gets a copy of the
+// if Decision.Late is set, and otherwise Effect. That function only borrows writerState and history. It gets a copy of the
 // operation, which it may retain.
-func (v *variables) effect(writerState []byte, late bool, past operationPast) (delta, newWriterState []byte, err error) {
-	variable := past.op.Variable
-	op := v.copier.clone(past.op.Op, transientChunk)
-	var borrowedPast wire.Past
-	if late && v.config.EffectAfter != nil {
-		past.segments = v.recent.segments
-		past.object = v.config.Object
-		past.ignoreRecentDeltas = v.faults.ignoreRecentDeltas
-		v.borrowedPast, borrowedPast = past, &v.borrowedPast
+func (v *variables) effect(writerState []byte, observesLaterCommits bool, history operationHistory) (delta, newWriterState []byte, err error) {
+	variable := history.op.Variable
+	op := v.copier.clone(history.op.Op, transientChunk)
+	var borrowedHistory wire.Past
+	if observesLaterCommits && v.config.EffectAfter != nil {
+		history.segments = v.recent.segments
+		history.object = v.config.Object
+		history.ignoreRecentDeltas = v.faults.ignoreRecentDeltas
+		v.borrowedHistory, borrowedHistory = history, &v.borrowedHistory
 	}
 
 	actor := v.actorOf(variable)
@@ -143,16 +143,16 @@ func (v *variables) effect(writerState []byte, late bool, past operationPast) (d
 	switch {
 	case err != nil:
 	case exact != nil:
-		delta, newWriterState, err = exact.EffectExactly(actor, writerState, op, borrowedPast, nil)
+		delta, newWriterState, err = exact.EffectExactly(actor, writerState, op, borrowedHistory, nil)
 	case actor != Actor:
 		err = errors.New("its type cannot be global")
-	case borrowedPast != nil:
-		delta, newWriterState, err = v.config.EffectAfter(variable, writerState, op, borrowedPast)
+	case borrowedHistory != nil:
+		delta, newWriterState, err = v.config.EffectAfter(variable, writerState, op, borrowedHistory)
 	default:
 		delta, newWriterState, err = v.config.Effect(variable, writerState, op)
 	}
 
-	v.borrowedPast = operationPast{}
+	v.borrowedHistory = operationHistory{}
 	if err != nil {
 		return nil, nil, fmt.Errorf("an operation on %v: %w", variable, err)
 	}

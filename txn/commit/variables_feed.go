@@ -50,17 +50,17 @@ func (l *Ledger) notifyFeed(deltas []Delta, gap bool) {
 	}
 }
 
-// send completes fed with the value of the feed's record, and delivers it if it contains anything new. Nothing is delivered while
-// that value is empty, so the first notification afterwards has Gap set.
-func (f *feed) send(fed Fed, record []byte) {
+// send completes a notification with the value of the feed's record, and delivers it if it contains anything new. Nothing is
+// delivered while that value is empty, so the first notification afterwards has Gap set.
+func (f *feed) send(notification Fed, record []byte) {
 	rewritten := string(record) != f.record
 	if rewritten {
-		fed.Gap, f.record = fed.Gap || f.record == "", string(record)
+		notification.Gap, f.record = notification.Gap || f.record == "", string(record)
 	}
 
-	if f.record != "" && (len(fed.Deltas) > 0 || fed.Gap || rewritten) {
-		fed.Deltas = slices.Clone(fed.Deltas)
-		fed.Record = f.record
-		f.callback(fed)
+	if f.record != "" && (len(notification.Deltas) > 0 || notification.Gap || rewritten) {
+		notification.Deltas = slices.Clone(notification.Deltas)
+		notification.Record = f.record
+		f.callback(notification)
 	}
 }

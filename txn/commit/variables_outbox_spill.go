@@ -75,7 +75,7 @@ func openSpill(store Store, records ownRecords) spill {
 
 // isAllowed reports whether deltas may be spilled. Earlier releases would overlook spilled deltas in a checkpoint, and a
 // [MarkView] in the log proves that those releases can no longer read this ledger.
-func (s *spill) isAllowed() bool { return s.store != nil && s.records.markedView() > 0 }
+func (s *spill) isAllowed() bool { return s.store != nil && s.records.recordedView() > 0 }
 
 func (s *spill) isEmpty() bool { return s.last <= s.trimmed }
 

@@ -14,7 +14,7 @@ import (
 
 // This file keeps the recent deltas of variables in memory. variables.publish adds each new delta. There are two readers:
 // read_check.go asks whether a variable has changed since a position, and the operations of decisions with Decision.Late set
-// observe the deltas through operationPast. The deltas are divided into segments. The snapshot record of a segment is called Era,
+// observe the deltas through operationHistory. The deltas are divided into segments. The snapshot record of a segment is called Era,
 // and is unrelated to the epochs of regions. Pages are byte buffers.
 
 // recentDeltas holds the recent deltas of all variables. An operation is prepared at a replica that may lack some of them, and
@@ -284,8 +284,8 @@ func (p *recentDeltas) capture() []capturedSegment {
 	return all
 }
 
-// operationPast is the history of one variable as one operation observes it. It implements [wire.Past].
-type operationPast struct {
+// operationHistory is the history of one variable as one operation observes it. It implements [wire.Past].
+type operationHistory struct {
 	segments           []*deltaSegment
 	object             func(wire.ID) wire.Object // Config.Object
 	ignoreRecentDeltas mutations.Switch          // copied from faults
@@ -304,13 +304,13 @@ type writerStateHistory struct {
 }
 
 // coversOperation reports whether the segments go back to the position at which the operation was prepared.
-func (m operationPast) coversOperation() bool {
+func (m operationHistory) coversOperation() bool {
 	return len(m.segments) > 0 && m.segments[0].after <= m.op.At
 }
 
 // States implements wire.Past. The states contain all recent deltas of the variable, regardless of what the operation had already
 // observed. A new replica may not know what it lacks, and observing a delta twice does no harm.
-func (m operationPast) States() (states []wire.Object, err error) {
+func (m operationHistory) States() (states []wire.Object, err error) {
 	if m.ignoreRecentDeltas.On() {
 		return nil, nil
 	}
@@ -341,10 +341,10 @@ func (m operationPast) States() (states []wire.Object, err error) {
 }
 
 // Change implements wire.Past.
-func (m operationPast) Change() uint64 { return m.change }
+func (m operationHistory) Change() uint64 { return m.change }
 
 // Before implements wire.Past.
-func (m operationPast) Before(change uint64) (writerState []byte, found bool) {
+func (m operationHistory) Before(change uint64) (writerState []byte, found bool) {
 	if m.before != nil {
 		writerState, found = m.before.writerState[change]
 	}
@@ -352,7 +352,7 @@ func (m operationPast) Before(change uint64) (writerState []byte, found bool) {
 }
 
 // Changed implements wire.Past.
-func (m operationPast) Changed() (bool, error) {
+func (m operationHistory) Changed() (bool, error) {
 	if m.ignoreRecentDeltas.On() {
 		return false, nil
 	}

@@ -25,22 +25,22 @@ const tagMarkView = 22
 
 func (MarkView) tag() protowire.Number { return tagMarkView }
 
-// viewMarkerKey returns the key of the record that holds the highest recorded view number. Backups omit that record, because a
+// recordedViewKey returns the key of the record that holds the highest recorded view number. Backups omit that record, because a
 // restored cluster has its own membership.
-func viewMarkerKey() StateKey {
+func recordedViewKey() StateKey {
 	return StateKey{Grain: wire.NewID("martinelli.marks", ""), State: wire.PlaceState}
 }
 
-// markedView returns the highest recorded view number, or 0.
-func (r ownRecords) markedView() uint64 {
-	number, _ := binary.Uvarint(r.get(viewMarkerKey()))
+// recordedView returns the highest recorded view number, or 0.
+func (r ownRecords) recordedView() uint64 {
+	number, _ := binary.Uvarint(r.get(recordedViewKey()))
 	return number
 }
 
-// markView applies a MarkView.
-func (r ownRecords) markView(c MarkView) Result {
-	if c.Number > r.markedView() {
-		r.put(viewMarkerKey(), binary.AppendUvarint(nil, c.Number))
+// recordView applies a MarkView.
+func (r ownRecords) recordView(c MarkView) Result {
+	if c.Number > r.recordedView() {
+		r.put(recordedViewKey(), binary.AppendUvarint(nil, c.Number))
 	}
 
 	return Result{Code: Done}
@@ -51,5 +51,5 @@ func (l *Ledger) MarkedView() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 
-	return l.states.ownRecords().markedView()
+	return l.states.ownRecords().recordedView()
 }

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// This file reads the sorted secondary indexes of index_lists.go (lists) in pages. ListQuery and ListPage are also sent between
-// silos, and Merge combines the pages of several lists or ledgers.
+// This file reads the sorted secondary indexes of index_sorted.go in pages. Exported names call them lists. ListQuery and
+// ListPage are also sent between silos, and Merge combines the pages of several indexes or ledgers.
 
-// ListQuery asks for a page of some lists of the states of one kind and number. See [Lister].
+// ListQuery asks for a page of some indexes of the states of one kind and number. See [Lister].
 //
 //pb:options append=*Append decode=DecodeListQuery
 type ListQuery struct {
@@ -26,18 +26,18 @@ type ListQuery struct {
 //
 //pb:options append=*Append decode=DecodeListPage
 type ListPage struct {
-	Lengths []ListLength `pb:"1"` // of all non-empty lists of the kind and number
+	Lengths []ListLength `pb:"1"` // of all non-empty indexes of the kind and number
 	States  []Listed     `pb:"2"` // in order
 	More    bool         `pb:"3"`
 }
 
-// ListLength is the number of entries in a list.
+// ListLength is the number of entries in an index.
 type ListLength struct {
 	List   string `pb:"1"`
 	Length int64  `pb:"2,zigzag"`
 }
 
-// Listed is the list entry ([Mark]) of the grain with that key.
+// Listed is the index entry ([Mark]) of the grain with that key.
 type Listed struct {
 	Order int64  `pb:"1,zigzag"`
 	Key   string `pb:"2"`
@@ -92,53 +92,53 @@ func (p *ListPage) Fit(maxBytes int) {
 func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 	stateType := stateTypeOf(q.Kind, q.State)
 	isRequested := make(map[string]bool, len(q.Lists))
-	for _, list := range q.Lists {
-		isRequested[list] = true
+	for _, index := range q.Lists {
+		isRequested[index] = true
 	}
 
-	var lists []string
+	var indexes []string
 	l.mu.RLock()
-	for list, length := range l.states.lists.lengths[stateType] {
-		page.Lengths = append(page.Lengths, ListLength{list, int64(length)})
-		if isRequested[list] {
-			lists = append(lists, list)
+	for index, length := range l.states.indexes.lengths[stateType] {
+		page.Lengths = append(page.Lengths, ListLength{index, int64(length)})
+		if isRequested[index] {
+			indexes = append(indexes, index)
 		}
 	}
 
-	if len(lists) == 0 || q.Size == 0 {
+	if len(indexes) == 0 || q.Size == 0 {
 		defer l.mu.RUnlock()
 		return page, l.states.err()
 	}
 
-	rows := l.states.lists.rows.CaptureRows()
+	rows := l.states.indexes.rows.CaptureRows()
 	l.mu.RUnlock()
 	defer rows.Release()
 
 	hasMore := false
 
-	// Each list is scanned from the requested position, and merged into the page. The key of a row consists of the prefix, the
+	// Each index is scanned from the requested position, and merged into the page. The key of a row consists of the prefix, the
 	// order in 8 bytes with its sign bit flipped, and the grain's key. A scan ends when it has filled a page, or when the merged
 	// page is already full and the scan passes its last state.
-	for _, list := range lists {
-		prefix := listEntryRow + listKey(stateType, list)
-		var listPage ListPage
+	for _, index := range indexes {
+		prefix := indexEntryRow + indexKey(stateType, index)
+		var indexPage ListPage
 		err := rows.Scan(prefix, positionKey(q.Order, q.Key), func(key, summary string) bool {
 			position := key[len(prefix):]
 			next := Listed{int64(binary.BigEndian.Uint64([]byte(position[:8])) ^ 1<<63), position[8:], summary}
-			if len(listPage.States) == q.Size || len(page.States) == q.Size && next.compare(page.States[q.Size-1]) > 0 {
+			if len(indexPage.States) == q.Size || len(page.States) == q.Size && next.compare(page.States[q.Size-1]) > 0 {
 				hasMore = true
 				return false
 			}
 
-			listPage.States = append(listPage.States, next)
+			indexPage.States = append(indexPage.States, next)
 			return true
 		})
 		if err != nil {
 			return ListPage{}, err
 		}
 
-		if len(listPage.States) > 0 {
-			page.Merge(listPage, q.Size)
+		if len(indexPage.States) > 0 {
+			page.Merge(indexPage, q.Size)
 		}
 	}
 

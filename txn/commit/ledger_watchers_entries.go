@@ -1,6 +1,6 @@
 package commit
 
-// A Trail is a listener that receives the writes of each entry, with the ledger's position and hash. The silo's change feeds
+// An entry listener (Trail) receives the writes of each entry, with the ledger's position and hash. The silo's change feeds
 // install it (cluster/silo/internal/feeds). The decider adds steps while an entry is being applied, and Apply delivers them at
 // the end.
 
@@ -35,16 +35,16 @@ type Trail interface {
 	Add(Point, []TrailStep)
 }
 
-// SetTrail replaces the trail of the ledger. A nil t removes it.
+// SetTrail replaces the entry listener of the ledger. A nil t removes it.
 func (l *Ledger) SetTrail(t Trail) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.watchers.setTrail(t, l.progress.point())
+	l.watchers.setEntryListener(t, l.progress.point())
 }
 
-// setTrail installs a trail, which may be nil, and starts it at the given point.
-func (w *watchers) setTrail(t Trail, at Point) {
-	w.trail = t
+// setEntryListener installs an entry listener, which may be nil, and starts it at the given point.
+func (w *watchers) setEntryListener(t Trail, at Point) {
+	w.entryListener = t
 	w.steps = nil
 	if t != nil {
 		t.Begin(at)
@@ -53,24 +53,24 @@ func (w *watchers) setTrail(t Trail, at Point) {
 
 // addStep records what a command has written.
 func (w *watchers) addStep(writes []Write) {
-	if w.trail != nil {
+	if w.entryListener != nil {
 		w.steps = append(w.steps, TrailStep{Writes: writes})
 	}
 }
 
 // setLastStage marks the last step as belonging to a transaction that spans ledgers.
 func (w *watchers) setLastStage(stage Stage, sum Sum) {
-	if w.trail != nil {
+	if w.entryListener != nil {
 		last := &w.steps[len(w.steps)-1]
 		last.Stage = stage
 		last.Sum = sum
 	}
 }
 
-// notifyTrail is called at the end of each entry.
-func (w *watchers) notifyTrail(at Point) {
-	if w.trail != nil {
-		w.trail.Add(at, w.steps)
+// notifyEntryListener is called at the end of each entry.
+func (w *watchers) notifyEntryListener(at Point) {
+	if w.entryListener != nil {
+		w.entryListener.Add(at, w.steps)
 		clear(w.steps)
 		w.steps = w.steps[:0]
 	}
