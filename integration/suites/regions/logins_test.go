@@ -16,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/login"
 	"github.com/martinelli-go/martinelli/cluster/login/logintest"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/rules"
@@ -390,6 +391,48 @@ func TestAnAccountWithASecondPrincipalHoldsUpNoOther(t *testing.T) {
 		require.NoError(t, grains.DeleteAccount(w.ctx, eu.silos[0], again))
 		w.settle()
 		require.Zero(t, must(data.DeletedAccounts(w.ctx)).Count)
+	})
+}
+
+func TestASignInDuringABatchHoldsUpNoOtherAccount(t *testing.T) {
+	faults.Need(t)
+
+	simulatedAlone(t, "eu us", func(t *testing.T, world *world) {
+		w := &people{world: world, provider: must(logintest.New(logintest.Config{Issuer: issuer}))}
+		accounts := func(c *silo.Config) { c.Accounts = silo.Accounts{Kinds: []string{"comments"}, Every: time.Minute} }
+		eu := w.start("eu", 1, withLogins, accounts)
+		w.settle()
+
+		ada := w.principal(w.signIn("Ada"), eu)
+		bob := w.principal(w.signIn("Bob"), eu)
+		require.NoError(t, grains.DeleteAccount(w.ctx, eu.silos[0], ada))
+		require.NoError(t, grains.DeleteAccount(w.ctx, eu.silos[0], bob))
+		w.start("us", 1, withLogins, accounts)
+
+		// Each attempt stops after its check of the aliases, until the test lets it continue.
+		checked := make(chan chan struct{})
+		defer faults.WatchPoints(nil)
+		faults.WatchPoints(func(point string, _ bool) {
+			if point == "erasure/aliases-checked" {
+				resume := make(chan struct{})
+				checked <- resume
+				<-resume
+			}
+		})
+
+		resume := <-checked
+		again := w.principal(w.signIn("Ada"), eu)
+		w.settle()
+		close(resume)
+
+		resume = <-checked
+		faults.WatchPoints(nil)
+		defer close(resume)
+
+		waiting := must(must(eu.operator.Data(w.ctx)).DeletedAccounts(w.ctx))
+		require.Len(t, waiting.Accounts, 1, "the first attempt has erased Bob's account")
+		require.Equal(t, ada, waiting.Accounts[0].Principal)
+		require.Contains(t, waiting.Accounts[0].Obstacle, again+". Delete that account too")
 	})
 }
 

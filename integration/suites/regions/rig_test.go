@@ -57,6 +57,11 @@ type region struct {
 // simulated runs a test in a world whose regions will have these names.
 func simulated(t *testing.T, names string, test func(t *testing.T, w *world)) {
 	t.Parallel()
+	simulatedAlone(t, names, test)
+}
+
+// simulatedAlone is simulated for a test that must not run beside others.
+func simulatedAlone(t *testing.T, names string, test func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, ctx: t.Context(), names: strings.Fields(names), time: silo.NewNetwork(), at: map[string]*region{}, cuts: map[[2]string]bool{}}
 		t.Cleanup(func() {

@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
@@ -169,15 +170,12 @@ func (e *erasure) erase(ctx context.Context, due []account) error {
 		return err
 	}
 
+	due = e.passingAliasCheck(ctx, due)
+	faults.Pause("erasure/aliases-checked")
+
 	// The accounts are erased in chunks, because the keys of one chunk must fit into a single message to each silo.
 	perChunk := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*maxPrincipalBytes))/(1+len(e.plan.Keyed)))
 	for chunk := range slices.Chunk(due, perChunk) {
-		hasOtherPrincipal := func(a account) bool { return !e.succeeded(ctx, a, e.checkAliases(ctx, a, due)) }
-		chunk = slices.DeleteFunc(slices.Clone(chunk), hasOtherPrincipal)
-		if len(chunk) == 0 {
-			continue
-		}
-
 		deleted, err := e.deleteKeys(ctx, chunk)
 		if err == nil && len(deleted) > 0 {
 			err = e.purge(ctx, deleted)
@@ -216,8 +214,13 @@ func (e *erasure) check(ctx context.Context, a account) error {
 	return nil
 }
 
-// checkAliases refuses an account whose person has a principal outside of the batch, because the erasure would delete the link
-// between the two. That principal is from a later sign-in, if the other regions could not be told when the login ended.
+// passingAliasCheck returns the accounts that checkAliases accepts, and stores the errors of the others.
+func (e *erasure) passingAliasCheck(ctx context.Context, batch []account) []account {
+	return slices.DeleteFunc(slices.Clone(batch), func(a account) bool { return !e.succeeded(ctx, a, e.checkAliases(ctx, a, batch)) })
+}
+
+// checkAliases refuses an account whose person has a principal outside of the batch. Otherwise records.StepFind would refuse the
+// whole batch. That principal is from a later sign-in, if the other regions could not be told when the login ended.
 func (e *erasure) checkAliases(ctx context.Context, a account, batch []account) error {
 	found, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepAliases, Principal: a.Principal})
 	if err != nil {
@@ -260,7 +263,7 @@ func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted [
 	for ledger := range 1 + e.hosts.Ledgers.Layout.Count {
 		result, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepFind, Ledger: ledger, Grains: keys})
 		if err != nil {
-			return nil, err
+			return e.retryDeleteKeys(ctx, accounts, err)
 		}
 
 		for i, matches := range result.Found {
@@ -289,6 +292,21 @@ func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted [
 	}
 
 	return deleted, nil
+}
+
+// retryDeleteKeys handles a failure of records.StepFind. That step refuses all accounts if one person has got another principal
+// since checkAliases. So it repeats the check, and continues with the accounts that pass. If all pass, it returns findErr.
+func (e *erasure) retryDeleteKeys(ctx context.Context, accounts []account, findErr error) (deleted []account, _ error) {
+	remaining := e.passingAliasCheck(ctx, accounts)
+
+	switch len(remaining) {
+	case len(accounts):
+		return nil, findErr
+	case 0:
+		return nil, nil
+	}
+
+	return e.deleteKeys(ctx, remaining)
 }
 
 // purge removes the bytes of deleted accounts from all silos, and then takes the accounts out of the queue. Other users notice

@@ -30,13 +30,7 @@ func (e *erasure) isSharedLogin(id wire.ID) bool {
 
 // checkAliases refuses an erasure that names only some of a person's principals. The erasure cannot add the others by itself: it
 // deletes the link between them, so a repetition, or the same command in another region, would miss their data.
-//
-// For deleted accounts, the silo that sends the step checks each account separately, so that one cannot delay the others.
 func (e *erasure) checkAliases(ctx context.Context) error {
-	if e.forAccounts {
-		return nil
-	}
-
 	ctx = variable.WithLevel(ctx, variable.Majority)
 	for _, id := range e.grains {
 		if !e.isLinkedLogin(id) {
