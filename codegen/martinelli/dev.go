@@ -324,7 +324,7 @@ func (s *session) printURLs() {
 		fmt.Fprintf(s.out, "  a token    %s%s?name=ada\n", s.proxy.url, tokenPath)
 	}
 
-	fmt.Fprintf(s.out, "  live page  %s%s  (the dashboard: data, calls, requests and background work)\n\n", s.proxy.url, dashboardPath)
+	fmt.Fprintf(s.out, "  dashboard  %s%s  (data, calls, requests and background work)\n\n", s.proxy.url, dashboardPath)
 }
 
 func (s *session) logf(format string, args ...any) {
