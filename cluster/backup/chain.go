@@ -77,7 +77,7 @@ func resolve(dir string) (*Chain, error) {
 		}
 	}
 
-	return top, top.checkStored()
+	return top, top.checkOnDisk()
 }
 
 func (c *Chain) findBase() error {
@@ -101,7 +101,7 @@ func (c *Chain) findBase() error {
 	}
 
 	c.base = &Chain{Manifest: m, dir: dir}
-	return c.base.checkStored()
+	return c.base.checkOnDisk()
 }
 
 // baseOf describes c as the base of the backup in dir.
@@ -134,9 +134,9 @@ func realPath(dir string) (string, error) {
 	return filepath.Join(workDir, dir), err
 }
 
-// openStored opens a file as it is stored in the backup's own directory: the whole file, or its changes if the backup is
+// openOnDisk opens a file as it is stored in the backup's own directory: the whole file, or its changes if the backup is
 // incremental.
-func (c *Chain) openStored(name string) (*os.File, File, error) {
+func (c *Chain) openOnDisk(name string) (*os.File, File, error) {
 	want := c.file(name)
 	if c.Incremental() {
 		name, want = name+changesSuffix, c.Changes[name]
@@ -150,11 +150,11 @@ func (c *Chain) openStored(name string) (*os.File, File, error) {
 	return f, want, err
 }
 
-// checkStored checks the size and the hash of each file in the backup's own directory, except the stored files of package
+// checkOnDisk checks the size and the hash of each file in the backup's own directory, except the stored files of package
 // grains/files.
-func (c *Chain) checkStored() error {
+func (c *Chain) checkOnDisk() error {
 	for _, name := range c.names() {
-		f, want, err := c.openStored(name)
+		f, want, err := c.openOnDisk(name)
 		if err != nil {
 			return err
 		}
@@ -226,7 +226,7 @@ func (c *Chain) File(name string) (io.ReadCloser, error) {
 		return io.NopCloser(strings.NewReader("")), nil
 	}
 
-	f, _, err := c.openStored(name)
+	f, _, err := c.openOnDisk(name)
 	if err != nil {
 		return nil, err
 	}

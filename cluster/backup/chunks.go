@@ -49,7 +49,7 @@ func (c *splitter) cut(b []byte) []byte {
 	// A new record begins. Consecutive records with equal keys continue the count, so the keys of their chunks still ascend.
 	if c.remaining == 0 {
 		h := headerReader{rest: b}
-		key, body := c.readHead(&h, c.key[:0])
+		key, body := c.readHeader(&h, c.key[:0])
 		c.remaining = uint64(len(b)-len(h.rest)) + min(body, math.MaxInt64)
 		if h.malformed {
 			c.remaining = math.MaxUint64 // the rest of the file counts as one record
@@ -93,9 +93,9 @@ var ledgerOrder = map[uint64][][]int{
 	14: {{1}, {2}, {4}, {3}}, // receipts
 }
 
-// readHead reads the header of a record from h, and appends the record's sort key to key. body is how many bytes of the record
+// readHeader reads the header of a record from h, and appends the record's sort key to key. body is how many bytes of the record
 // follow the header.
-func (c *splitter) readHead(h *headerReader, key []byte) (_ []byte, body uint64) {
+func (c *splitter) readHeader(h *headerReader, key []byte) (_ []byte, body uint64) {
 	switch all := h.rest; {
 	case c.name == Variables: // the kind and the key, each with a length prefix, and the length of the state
 		h.text()

@@ -195,8 +195,8 @@ func (w *Writer) HasFiles() (bool, error) {
 
 // WriteFiles stores the bytes of each file that the backup's ledger has and no base has. Call it after the ledger is written.
 // fetch is called from several goroutines, and returns ErrLostFile if it finds no bytes. WriteFiles continues after that, and
-// lists the name in Stored.Lost. Unless the backup is partial, it then returns an ErrLostFile that names the first keys. The
-// backup can still be finished after that error.
+// lists the name in Stored.Lost. Unless partial is set, it then returns an ErrLostFile that names the keys of the first lost
+// files. The backup can still be finished after that error.
 func (w *Writer) WriteFiles(partial bool, fetch func(name string, dest io.Writer) error) (*Stored, error) {
 	c, err := w.written()
 	if err != nil {

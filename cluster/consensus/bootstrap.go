@@ -36,7 +36,7 @@ type Answer struct {
 	Promise []Server `json:"promise,omitempty"`
 	Joining string   `json:"joining,omitempty"` // the cluster that it joins or joined, see Join
 	Founding
-	Settings string `json:"settings,omitempty"` // see Store.Settle
+	Settings string `json:"settings,omitempty"` // the settings that all stores of a cluster must share: see Store.Settle
 }
 
 // Answer describes this store for stores that are bootstrapping. Serve it for as long as the silo runs, because an initial member
@@ -157,7 +157,7 @@ func Found(ctx context.Context, store *Store, self string, addrs []string,
 	}
 
 	store.setAddrs(list)
-	var lastReasons map[string]string // from the last round that ctx did not interrupt, or from the first round
+	var lastReasons map[string]string // from the last poll that ctx did not interrupt, or from the first poll
 	for {
 		answers, askErrs := askAll(ctx, store, self, list, ask)
 		step, reasons, err := nextBootstrapStep(self, list, answers)
@@ -289,7 +289,10 @@ type step struct {
 }
 
 // bootstrapSwitches disables individual rules of nextBootstrapStep, for the test that shows that each rule is needed.
-type bootstrapSwitches struct{ promises, silence faults.Switch }
+type bootstrapSwitches struct {
+	promises   faults.Switch // a store bootstraps only after all have made the same promise
+	waitForAll faults.Switch // a store waits until every address has answered
+}
 
 // nextBootstrapStep returns the next step of the store at self, given the answers of the stores in the list, its own included. It is
 // pure. While the store must wait, the map has the reasons by address. An error is final.
@@ -310,7 +313,7 @@ func (disabled bootstrapSwitches) nextBootstrapStep(self string, list []string, 
 	for _, addr := range list {
 		a, ok := answers[addr]
 		if !ok {
-			if !disabled.silence.On() {
+			if !disabled.waitForAll.On() {
 				reasons[addr] = "did not answer"
 			}
 			continue

@@ -171,7 +171,7 @@ func TestFoundingWithoutARuleSplits(t *testing.T) {
 
 	for name, rules := range map[string]bootstrapSwitches{
 		"promises": {promises: true},
-		"silence":  {silence: true, promises: true},
+		"silence":  {waitForAll: true, promises: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -25,6 +25,7 @@
 //   - raft, raft-wal: the library hashicorp/raft, and the library that keeps its log in files.
 //   - batch: one entry of raft's log. It holds any number of this package's entries.
 //   - configuration: the list of a group's members. Its version is its index in raft's log.
+//   - [Bundle]: several entries that one goroutine proposes and waits for together (propose_bundle.go).
 //   - initial member: a store in the first configuration, called a founder in the API. Other stores join later.
 //   - sub-store: a store's identity in an additional group of its silo, in a subdirectory. The API calls it a part (store_part.go).
 //   - format: a version of the encoding of entries, called a form in the API (store_format.go).
@@ -33,10 +34,12 @@
 //   - [Run]: one incarnation of a store. It periodically saves a progress timestamp in the directory
 //     (store_incarnations.go).
 //   - hello: the message that identifies the dialling store at the start of each connection (transport.go).
+//   - [Guard]: the hook that authenticates and secures each connection before the hello, for example with TLS.
 //   - [Standing]: a store's membership status: waiting, nonvoter, voter or removed.
 //   - confirmed: a leader is confirmed once it has applied the first batch of its term (leadership.go).
 //   - request: an AppendEntries call of raft. It identifies the entry that precedes its own (PrevLogEntry), and carries the
 //     commit index. A heartbeat is a request with a term and nothing else.
+//   - [Config.Beat] is the heartbeat interval, and [Config.Heartbeat] is the heartbeat timeout.
 //   - pipeline: the stream of requests to one follower, which raft opens once their logs match (transport_pipeline.go).
 //   - segment: one file of raft-wal. Only the last, the tail, is appended to. A full one ends with an index and is sealed.
 //   - idle period: simulated time that a test lets pass while periodic work is suspended ([Config.Lull]).
@@ -64,7 +67,7 @@
 // Store.currentState returns the contents of store.json, and Store.update replaces them durably. The fields are set as follows:
 //
 //	an initial member  Promise (the stores that it will bootstrap with), then ClusterID and Founders
-//	a joining store    Joining (the cluster that it will join), then ClusterID and JoinedAt when it applies its addition
+//	a joining store    Joining (the cluster that it will join), then ClusterID and JoinedAt when it applies the entry that adds it
 //	both               Begun once the log holds a configuration, and Removed when the store learns of its removal
 //
 // Three mechanisms exist only for tests, and can be ignored when reading the code. A faults.Switch, in a value called disabled,

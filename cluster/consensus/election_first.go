@@ -11,7 +11,7 @@ import (
 // in this file. If that fails, the usual timeout still starts an election.
 
 // triggerFirstElection tells the first initial member, in id order, to start an election as soon as a majority is reachable. Only
-// the second initial member does so, because a second request could depose a leader that is already elected.
+// the second initial member sends that request, because a second request could depose a leader that is already elected.
 func (g *Group) triggerFirstElection() {
 	defer g.tasks.Done()
 

@@ -19,7 +19,7 @@ import (
 //     sent before they were durable (log_async.go).
 //   - The leader stays down, and its host refuses connections to its port. The followers detect that (election_refused_port.go).
 //
-// Safety depends on neither, because a Raft election is safe at any time. If they fail, an election begins as usual.
+// Safety depends on neither shortcut, because a Raft election is safe at any time. If they fail, an election begins as usual.
 
 // leaderlessVoter is a voter that has found no other leader yet.
 type leaderlessVoter struct {

@@ -93,7 +93,7 @@ func TestConnectionsThatEndDeposeNobody(t *testing.T) {
 
 		for range 5 {
 			time.Sleep(time.Second)
-			c.net.closeLinks(func(*link) bool { return true })
+			c.net.closeMatching(func(*memoryConn) bool { return true })
 		}
 
 		time.Sleep(2 * time.Second)

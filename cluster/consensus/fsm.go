@@ -22,7 +22,7 @@ import (
 // first failure of the replica is kept here too: after it, nothing is applied any more.
 
 // FSM is the state machine that a group replicates. Its methods are called
-// from one goroutine, except for the function that Snapshot returns.
+// from one goroutine, but those of the Capture that Snapshot returns are not.
 type FSM interface {
 	// Apply applies one committed entry and returns the result for its proposer. It must be deterministic: it must not use a
 	// clock, randomness or any outside state. position counts entries from 1 and is the same on every replica. After a restart,
@@ -246,8 +246,8 @@ func (m *fsmAdapter) commitConfiguration(index uint64, conf raft.Configuration) 
 }
 
 // checkCaughtUp closes caughtUp once the last entry that the log held at opening has been applied, or superseded by an entry of a
-// later term, whose leader had everything that was committed before. A joining store must also have applied its own addition. The
-// caller holds mu.
+// later term, whose leader had everything that was committed before. A joining store must also have applied the entry that adds
+// it. The caller holds mu.
 func (m *fsmAdapter) checkCaughtUp() {
 	if !m.started || m.awaitingJoin || m.applied.index < m.target.index && m.applied.term <= m.target.term {
 		return

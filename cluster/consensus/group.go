@@ -241,7 +241,8 @@ func (c Config) checkJoined() error {
 // Guard secures new connections. Each end verifies the other, and returns the connection to use in place of conn, or an error,
 // after which conn is closed. Its methods may block for a few seconds.
 type Guard interface {
-	// Dial secures conn, which was dialled to addr. It fails if the peer is not the given store. An empty store accepts any peer.
+	// Dial secures conn, which was dialled to addr. It fails if the peer is not the given store. If store is "", any peer is
+	// accepted.
 	Dial(conn net.Conn, addr, store string) (net.Conn, error)
 	Accept(conn net.Conn) (net.Conn, error)
 }
@@ -578,7 +579,7 @@ func (g *Group) WaitApplied(ctx context.Context, position uint64) error {
 
 // Ready returns a channel that is closed when the state covers everything that this replica's log held when it was opened. From
 // then on the state is not older than before the restart. It may still be older than the leader's; use ReadIndex to rule that
-// out. A joining store is ready once it has applied its own addition.
+// out. A joining store is ready once it has applied the entry that adds it.
 func (g *Group) Ready() <-chan struct{} { return g.fsmAdapter.caughtUp }
 
 // Snapshot takes a snapshot now and truncates the log behind it, retaining TrailingLogs entries. If the replica has failed, it

@@ -51,7 +51,7 @@ func (g *Group) postponeElection() {
 	longer := usual
 	longer.HeartbeatTimeout = 2 * idle.Longest
 	longer.ElectionTimeout = 2 * idle.Longest
-	_ = g.raft.ReloadConfig(longer) // both are valid
+	_ = g.raft.ReloadConfig(longer) // cannot fail: both configurations are valid
 	g.cfg.Lull.Await(g.closed)
 	_ = g.raft.ReloadConfig(usual)
 }

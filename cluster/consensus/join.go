@@ -24,7 +24,7 @@ import (
 //  2. The store applies the log entry that adds it, and is a member.
 //
 // A leader adds only stores that have made the promise to its own cluster, so no store is a member of two. A store records that
-// its log has begun (storeState.Begun) before it acknowledges the entry that adds it, and becomes a voter only after that. So a
+// its log is not empty (storeState.Begun) before it acknowledges the entry that adds it, and becomes a voter only after that. So a
 // voter without that record was restored from an older copy. It has forgotten what it acknowledged and whom it voted for, and
 // must never vote again.
 
@@ -213,13 +213,16 @@ func (s *Store) Application(addr string) Application {
 type joinStep int
 
 const (
-	joinWait joinStep = iota // ask again later
-	joinPromise
-	joinOpen
+	joinWait    joinStep = iota // ask again later
+	joinPromise                 // promise to join the cluster
+	joinOpen                    // the store was added, and may open its group
 )
 
 // joinSwitches disables individual rules of nextJoinStep, for the test that shows that each rule is needed.
-type joinSwitches struct{ promises, copies faults.Switch }
+type joinSwitches struct {
+	promises faults.Switch // a store joins only the cluster that it has promised to join
+	copies   faults.Switch // a store that was restored from an older copy does not join
+}
 
 // nextJoinStep decides what a store that is not a member yet does with the leader's response. It is a pure function.
 func nextJoinStep(own storeState, seed string, a Admission) (joinStep, error) {
@@ -275,7 +278,7 @@ func (g *Group) Admit(ctx context.Context, a Application) (Admission, error) {
 		if add && a.Settings == settings {
 			err := g.Add(ctx, a.Server, members.Version)
 			if errors.As(err, new(*MembersChanged)) {
-				continue // the barrier of the next round comes after that change
+				continue // the barrier of the next iteration comes after that change
 			}
 			if err != nil {
 				return Admission{}, err

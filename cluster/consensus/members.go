@@ -16,7 +16,7 @@ import (
 // The memberTracker tracks the members of the group as one replica knows them, and whether this store is one. It has three
 // sources. trackedLog and trackedSnapshots wrap raft's storage, and report configurations as they are stored. fsmAdapter (fsm.go)
 // reports them when they are committed. A peer's response to the hello message (transport.go) may report this store's removal.
-// The tracker saves in the Store that the log has begun, and that the store has joined or was removed. members_change.go changes
+// The tracker saves in the Store that the log is not empty, and that the store has joined or was removed. members_change.go changes
 // the members.
 
 // Standing is a store's membership status in its group.
@@ -129,7 +129,7 @@ func (g *Group) Members() (Members, <-chan struct{}) {
 				member.Behind = lastIndex - c.lastIndex
 			}
 
-			// The member must have stored the entry that added it, because that entry makes it record that its log has begun.
+			// The member must have stored the entry that added it, because that entry makes it record that its log is not empty.
 			member.CaughtUp = time.Since(c.at) < 4*g.cfg.Heartbeat && member.Behind <= maxPromotionLag && c.lastIndex >= m.Version
 		case member.ID == string(leader):
 			member.LastContact = g.raft.LastContact()
@@ -143,8 +143,8 @@ func (g *Group) Members() (Members, <-chan struct{}) {
 // it in that case. While no leader is known, it periodically connects to the other members. Their response to the hello message
 // reveals a removal.
 //
-// With a Guard, it also connects to all voters at startup. This way they learn of this incarnation, and any of them can later
-// recognise an old copy of this store.
+// If connections are authenticated (Config.Guard), it also connects to all voters at startup. This way they learn of this
+// incarnation, and any of them can later recognise an old copy of this store.
 func (g *Group) checkMembership() {
 	defer g.tasks.Done()
 
@@ -295,7 +295,7 @@ func (r *memberTracker) listedVersion() uint64 {
 }
 
 // onAppended records a configuration that was appended to the log. The append is acknowledged only after onAppended returns. So
-// if the leader knows that a store has the entry that adds it, the store has durably recorded that its log has begun.
+// if the leader knows that a store has the entry that adds it, the store has durably recorded that its log is not empty.
 func (r *memberTracker) onAppended(index uint64, conf raft.Configuration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -405,7 +405,12 @@ func (r *memberTracker) wasRemoved(id string, version uint64) bool {
 }
 
 // safetySwitches disable individual safety rules, for the tests that show that each rule is needed.
-type safetySwitches struct{ removals, versions, promotions, votes faults.Switch }
+type safetySwitches struct {
+	removals   faults.Switch // only a later committed configuration proves a removal
+	versions   faults.Switch // a membership change must be based on the newest configuration
+	promotions faults.Switch // only a store that has caught up is promoted
+	votes      faults.Switch // a store that has lost its log is refused, so that it cannot vote
+}
 
 func membersOf(conf raft.Configuration) []Member {
 	out := make([]Member, 0, len(conf.Servers))

@@ -15,13 +15,13 @@ import (
 // A partitioned address is unreachable at once, and its open connections are closed, as by a TCP reset. An address without a
 // group refuses connections, as a closed port does.
 type Network struct {
-	mu      sync.Mutex
-	nodes   map[endpoint]*memoryListener
-	cuts    map[[2]string]bool
-	blocked map[[2]string]bool // by the dialling address and the dialled one
-	links   map[*link]struct{}
-	paused  map[string]bool
-	delay   func(from, to string) time.Duration // see Delay
+	mu         sync.Mutex
+	nodes      map[endpoint]*memoryListener
+	partitions map[[2]string]bool
+	blocked    map[[2]string]bool // by the dialling address and the dialled one
+	openConns  map[*memoryConn]struct{}
+	paused     map[string]bool
+	delay      func(from, to string) time.Duration // see Delay
 }
 
 // endpoint is a group at an address.
@@ -35,20 +35,20 @@ var errUnreachable = errors.New("unreachable")
 // Cut partitions two addresses from each other and closes the connections between them, until Heal or Mend is called.
 func (n *Network) Cut(a, b string) {
 	n.mu.Lock()
-	if n.cuts == nil {
-		n.cuts = map[[2]string]bool{}
+	if n.partitions == nil {
+		n.partitions = map[[2]string]bool{}
 	}
-	n.cuts[unorderedPair(a, b)] = true
+	n.partitions[unorderedPair(a, b)] = true
 	n.mu.Unlock()
 
-	n.closeLinks(func(l *link) bool { return unorderedPair(l.from, l.to) == unorderedPair(a, b) })
+	n.closeMatching(func(l *memoryConn) bool { return unorderedPair(l.from, l.to) == unorderedPair(a, b) })
 }
 
 // Mend repairs the partition that one Cut created.
 func (n *Network) Mend(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.cuts, unorderedPair(a, b))
+	delete(n.partitions, unorderedPair(a, b))
 }
 
 // Block sets whether the connections that from opens to to are refused. Connections that are opened the other way round still
@@ -61,10 +61,10 @@ func (n *Network) Block(from, to string, blocked bool) {
 	n.blocked[[2]string{from, to}] = blocked
 	n.mu.Unlock()
 
-	n.closeLinks(func(l *link) bool { return blocked && l.from == from && l.to == to })
+	n.closeMatching(func(l *memoryConn) bool { return blocked && l.from == from && l.to == to })
 }
 
-// Isolate cuts an address from every other one that is connected now.
+// Isolate partitions an address from every other one that is connected now.
 func (n *Network) Isolate(addr string) {
 	for _, other := range n.others(addr) {
 		n.Cut(addr, other)
@@ -76,9 +76,9 @@ func (n *Network) Heal(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	for p := range n.cuts {
+	for p := range n.partitions {
 		if p[0] == addr || p[1] == addr {
-			delete(n.cuts, p)
+			delete(n.partitions, p)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func (n *Network) Pause(addr string) {
 	n.paused[addr] = true
 	n.mu.Unlock()
 
-	n.closeLinks(func(l *link) bool { return l.from == addr || l.to == addr })
+	n.closeMatching(func(l *memoryConn) bool { return l.from == addr || l.to == addr })
 }
 
 // Resume undoes Pause.
@@ -119,7 +119,7 @@ func (n *Network) Kill(addr string) {
 		l.stop()
 	}
 
-	n.closeLinks(func(l *link) bool { return l.from == addr || l.to == addr })
+	n.closeMatching(func(l *memoryConn) bool { return l.from == addr || l.to == addr })
 }
 
 func (n *Network) others(addr string) []string {
@@ -136,10 +136,10 @@ func (n *Network) others(addr string) []string {
 	return out
 }
 
-func (n *Network) closeLinks(matches func(*link) bool) {
+func (n *Network) closeMatching(matches func(*memoryConn) bool) {
 	n.mu.Lock()
-	var matched []*link
-	for l := range n.links {
+	var matched []*memoryConn
+	for l := range n.openConns {
 		if matches(l) {
 			matched = append(matched, l)
 		}
@@ -179,7 +179,7 @@ func (n *Network) listen(addr string, group byte) (net.Listener, error) {
 func (n *Network) dial(from, to string, group byte) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.nodes[endpoint{to, group}]
-	reachable := n.nodes[endpoint{from, group}] != nil && !n.cuts[unorderedPair(from, to)] && !n.paused[from] && !n.paused[to]
+	reachable := n.nodes[endpoint{from, group}] != nil && !n.partitions[unorderedPair(from, to)] && !n.paused[from] && !n.paused[to]
 	if !reachable || n.blocked[[2]string{from, to}] {
 		n.mu.Unlock()
 		return nil, fmt.Errorf("%s from %s: %w", to, from, errUnreachable)
@@ -191,14 +191,14 @@ func (n *Network) dial(from, to string, group byte) (net.Conn, error) {
 	}
 
 	near, far := n.pipe(from, to)
-	out := &link{Conn: near, net: n, from: from, to: to}
-	in := &link{Conn: far, net: n, from: from, to: to}
+	out := &memoryConn{Conn: near, net: n, from: from, to: to}
+	in := &memoryConn{Conn: far, net: n, from: from, to: to}
 
-	if n.links == nil {
-		n.links = map[*link]struct{}{}
+	if n.openConns == nil {
+		n.openConns = map[*memoryConn]struct{}{}
 	}
 
-	n.links[out], n.links[in] = struct{}{}, struct{}{}
+	n.openConns[out], n.openConns[in] = struct{}{}, struct{}{}
 	n.mu.Unlock()
 
 	select {
@@ -211,16 +211,16 @@ func (n *Network) dial(from, to string, group byte) (net.Conn, error) {
 	}
 }
 
-// link is one end of a connection.
-type link struct {
+// memoryConn is one end of a connection.
+type memoryConn struct {
 	net.Conn
 	net      *Network
 	from, to string
 }
 
-func (l *link) Close() error {
+func (l *memoryConn) Close() error {
 	l.net.mu.Lock()
-	delete(l.net.links, l)
+	delete(l.net.openConns, l)
 	l.net.mu.Unlock()
 	return l.Conn.Close()
 }

@@ -33,7 +33,7 @@ type Pending struct {
 	read     bool // a ReadIndex: it adds no entry to the batch, and is never in doubt
 	queue    *queue
 	sent     bool    // guarded by queue.mu
-	bundle   *Bundle // if set, the proposer waits for the bundle, and done is nil
+	bundle   *Bundle // if set, the proposer waits for several entries together (propose_bundle.go), and done is nil
 	queued   bool    // counted in bundle.queued
 	resolved atomic.Bool
 	done     chan struct{}

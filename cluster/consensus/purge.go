@@ -40,9 +40,9 @@ func (w *checkedWriter) sealIfWanted() error {
 	return err
 }
 
-// purgeRounds limits the rounds of a purge, each of which takes a snapshot. Two are enough, unless an old snapshot is still being
-// sent to another replica. Each further round first waits for purgeRetryDelay.
-const purgeRounds, purgeRetryDelay = 30, time.Second
+// maxPurgeSnapshots limits the snapshots that a purge attempts. Two are enough, unless an old snapshot is still being
+// sent to another replica. Each further attempt first waits for purgeRetryDelay.
+const maxPurgeSnapshots, purgeRetryDelay = 30, time.Second
 
 // Purge removes all log files and all snapshots that this replica has now. It takes two snapshots first, so the replica can still
 // start if one is damaged. advance must get an entry appended, and wait until this replica has applied it. Calls of Purge must
@@ -64,10 +64,10 @@ func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) 
 		}
 	}
 
-	// Each round takes a snapshot, and the two newest are kept. The new entry is needed because raft takes no snapshot of an
-	// unchanged state.
-	for round := range purgeRounds {
-		if round >= snapshotsKept && !backoff.Sleep(ctx, purgeRetryDelay) {
+	// Each attempt takes a snapshot, and the two newest are kept. advance appends an entry first, because raft takes no snapshot
+	// of an unchanged state.
+	for attempt := range maxPurgeSnapshots {
+		if attempt >= snapshotsKept && !backoff.Sleep(ctx, purgeRetryDelay) {
 			return context.Cause(ctx)
 		}
 		if err := advance(ctx); err != nil {
@@ -106,8 +106,8 @@ func (g *Group) purgeMemory(ctx context.Context, advance func(context.Context) e
 	return g.storage.log.DeleteRange(first, upTo)
 }
 
-// purge deletes the log up to upTo, which is the last index of a file. It fails if a snapshot or a log file from up to that index
-// remains afterwards.
+// purge deletes the log up to upTo, which is the last index of a file. It fails if a snapshot or a log file whose index is at
+// most upTo remains afterwards.
 func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
 	// compactionLimit returns the last index that neither a retained snapshot nor a transfer needs in the log.
 	if snapshots.compactionLimit() <= upTo {

@@ -53,13 +53,13 @@ type diskSnapshots struct {
 	// onDamage is called when sending a snapshot to another replica (a transfer) reveals damage in the files of a Checkpoint,
 	// which the FSM shares. It is set before raft runs.
 	onDamage func(error)
-	// checkTables is Config.CheckTables while the store is being opened, and false afterwards.
+	// checkTables is Config.CheckTables while the snapshot store is being opened, and false afterwards.
 	checkTables bool
 	// receivingIndex is the index of the last snapshot that another replica has begun to send.
 	receivingIndex atomic.Uint64
 
 	mu           sync.Mutex
-	checkResults map[string]error // by snapshot id, the result of verifying it since the store was opened; nil if it is intact
+	checkResults map[string]error // by snapshot id, the result of verifying it since the snapshot store was opened; nil if it is intact
 	// The remaining fields concern only snapshots with files.
 	readers     map[*snapshotReader]time.Time // open readers, and when each last read
 	retainUntil map[uint64]time.Time          // by the index of a snapshot that was sent: how long the log after it is retained

@@ -28,7 +28,7 @@ func Lock(dir string) (unlock func() error, err error) { return lock(disk.OS, di
 type StoppedStore struct {
 	ID       string
 	Cluster  string            // empty if the store has never been a member
-	Settings string            // see Store.Settle
+	Settings string            // the settings that all stores of a cluster must share: see Store.Settle
 	Addrs    map[string]string // the last known address of each store, this one included
 
 	dir    string
@@ -43,14 +43,14 @@ func OpenStopped(dir string) (*StoppedStore, error) {
 		return nil, err
 	}
 
-	runs, err := loadIncarnations(disk.OS, dir, state.StoreID)
+	known, err := loadIncarnations(disk.OS, dir, state.StoreID)
 	if err != nil {
 		return nil, err
 	}
 
-	addrs := map[string]string{state.StoreID: runs.self.Addr}
-	for id, run := range runs.others {
-		addrs[id] = run.Addr
+	addrs := map[string]string{state.StoreID: known.self.Addr}
+	for id, incarnation := range known.others {
+		addrs[id] = incarnation.Addr
 	}
 
 	unlock, err := lockStopped(dir)
@@ -89,7 +89,7 @@ func (s *StoppedStore) IsReplica(part string) (bool, error) {
 }
 
 // StoppedLog is the log and the snapshots of a stopped replica. Raft does not store how much of a log is committed, so every
-// stored entry counts.
+// stored entry counts as committed.
 type StoppedLog struct {
 	Term, Index uint64    // of Raft's last entry; of two replicas, the one with the greater pair is more up to date
 	Position    uint64    // of the last entry

@@ -39,8 +39,8 @@ type Store struct {
 
 	mu    sync.Mutex
 	state storeState
-	addrs []string // the list that was passed to Found; nil before that
-	parts map[string]*Store
+	addrs []string          // the list that was passed to Found; nil before that
+	parts map[string]*Store // the open sub-stores, by name (store_part.go)
 
 	incarnations *incarnations
 }
@@ -59,7 +59,8 @@ type storeState struct {
 	// and acknowledgements.
 	Begun   bool `json:"begun,omitempty"`
 	Removed bool `json:"removed,omitempty"` // permanently removed from its cluster
-	// Settings is set by Settle. Parts names the sub-stores that KeptPart has created.
+	// Settings are those that all stores of the cluster must share (store_settings.go). Parts names the sub-stores of groups
+	// whose replicas move among the silos (store_rejoin.go).
 	Settings string   `json:"settings,omitempty"`
 	Parts    []string `json:"parts,omitempty"`
 	// Zoned is set by SetZoned. The file then has at least zonesFormat as its Format, so that builds without support for zones

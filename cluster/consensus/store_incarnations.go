@@ -93,8 +93,9 @@ type incarnations struct {
 	self    Run
 	others  map[string]Run // the newest incarnation of each store
 	oldCopy *OldCopy       // set before outdated is closed
-	// witnesses are the ids of the stores that would recognise an old copy of this one, best first: see Places.
-	witnesses []string
+	// copyDetectors are the ids of the stores that would recognise an old copy of this one, in order of preference. The API calls
+	// them witnesses: see Places.
+	copyDetectors []string
 
 	outdated chan struct{}
 }
@@ -141,7 +142,7 @@ func loadIncarnations(fsys disk.FS, dir, id string) (*incarnations, error) {
 		return nil, &Damaged{Dir: dir, Cause: fmt.Errorf("%s is of store %q, the directory of %q", incarnationsFile, saved.Self.Store, id)}
 	}
 
-	r.self, r.witnesses = saved.Self, saved.Witnesses
+	r.self, r.copyDetectors = saved.Self, saved.Witnesses
 	for _, o := range saved.Others {
 		r.others[o.Store] = o
 	}
@@ -165,7 +166,7 @@ func (r *incarnations) save(self Run) error {
 		}
 
 		others := slices.SortedFunc(maps.Values(r.others), func(a, b Run) int { return compareIDs(Server{ID: a.Store}, Server{ID: b.Store}) })
-		data, err := json.MarshalIndent(savedIncarnations{self, others, r.witnesses}, "", "\t")
+		data, err := json.MarshalIndent(savedIncarnations{self, others, r.copyDetectors}, "", "\t")
 		if err != nil {
 			return fmt.Errorf("consensus: %w", err)
 		}
@@ -308,7 +309,7 @@ func (s *Store) Seen(id, addr string) {
 	if known := r.others[id]; id != s.id && id != "" && len(id) <= maxStoreID && known.Addr != addr {
 		known.Store = id
 		known.Addr = addr
-		r.remember(known) // the next timestamp saves it
+		r.remember(known) // it is saved with the next timestamp
 	}
 }
 
@@ -335,21 +336,22 @@ func (s *Store) Where(id string) string {
 	return s.incarnations.others[id].Addr
 }
 
-// SetWitnesses records which other stores would recognise an older copy of this one, best first. The next timestamp saves them.
+// SetWitnesses records which other stores would recognise an older copy of this one, in order of preference. They are saved with
+// the next timestamp.
 func (s *Store) SetWitnesses(ids []string) {
 	s.incarnations.mu.Lock()
 	defer s.incarnations.mu.Unlock()
-	s.incarnations.witnesses = ids
+	s.incarnations.copyDetectors = ids
 }
 
-// Places returns the addresses of up to n witnesses (see SetWitnesses). If there are none, it uses the stores with the newest
-// timestamps instead.
+// Places returns the addresses of up to n of the stores that were passed to SetWitnesses. If there are none, it uses the stores
+// with the newest timestamps instead.
 func (s *Store) Places(n int) (addrs []string) {
 	r := s.incarnations
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	ids := r.witnesses
+	ids := r.copyDetectors
 	if len(ids) == 0 {
 		ids = slices.SortedFunc(maps.Keys(r.others), func(a, b string) int { return cmp.Compare(r.others[b].Mark, r.others[a].Mark) })
 	}

@@ -22,11 +22,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
-// Two layers connect the replicas. stream opens and accepts the connections. Each connection passes through Config.Guard and then
-// the hello exchange, which rejects other clusters and removed stores. transport wraps raft's NetworkTransport on top of that,
-// and records the peers' heartbeat responses. Raft calls it from many goroutines. Its other methods are in transport_dial.go,
-// transport_receive.go, transport_pipeline.go, transport_idle.go, transport_distant.go, election_refused_port.go,
-// snapshots_resume.go and transport_idle_conns.go.
+// Two layers connect the replicas. The type stream, a raft.StreamLayer, opens and accepts the connections. Each connection passes
+// through Config.Guard and then the hello exchange, which rejects other clusters and removed stores. transport wraps raft's
+// NetworkTransport on top of that, and records the peers' heartbeat responses. Raft calls it from many goroutines. Its other
+// methods are in transport_dial.go, transport_receive.go, transport_pipeline.go, transport_idle.go, transport_distant.go,
+// election_refused_port.go, snapshots_resume.go and transport_idle_conns.go.
 
 // transport wraps raft's network transport, over connections that are restricted to one cluster.
 type transport struct {
@@ -46,7 +46,7 @@ type transport struct {
 	pipelines         atomic.Int64  // the number of open pipelines
 	heartbeatInterval time.Duration // Config.Beat
 	repeatInterval    time.Duration // how often an idle leader repeats the commit index: see pipeline.isRedundant
-	idleClock         *idle.Clock
+	idleClock         *idle.Clock   // Config.Lull: see idle_period.go
 	commits           commitFeed    // the last commit to announce: see transport_commits.go
 	logEnd            logEnd        // wakes idle pipelines: see transport_idle.go
 	heartbeatFailures atomic.Uint64 // the number of failed heartbeats
@@ -327,7 +327,7 @@ type stream struct {
 	closed          chan struct{}
 	once            sync.Once
 	tasks           sync.WaitGroup // listen, the handshakes and transport.receive
-	conns           sync.Map       // *tracked → nil
+	conns           sync.Map       // *trackedConn → nil
 }
 
 // Addr implements net.Listener with the address that others know, which is how

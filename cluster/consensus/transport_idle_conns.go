@@ -8,12 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
-// This file closes idle outgoing connections. Raft keeps a connection to each peer that it has ever led or asked for a vote,
-// with 256 KiB of buffers at both ends. Its NetworkTransport can close them only together with the accepted connections. So
-// transport has two NetworkTransports: one only dials, and one only accepts. A timer closes the connections of the first,
-// unless heartbeats or requests for votes keep resetting it.
+// This file closes idle outgoing connections. Raft keeps a connection to each peer that it has ever replicated to or asked for a
+// vote, with 256 KiB of buffers at both ends. Its NetworkTransport can close them only together with the accepted connections. So
+// transport has two NetworkTransports: one only dials, and one only accepts. A timer closes the connections of the first, unless
+// heartbeats or requests for votes keep resetting it.
 
-// resetIdleTimer keeps the dialled connections open for another tuning.Values.UnusedTime.
+// resetIdleTimer keeps the dialled connections open for another idle timeout (tuning.Values.UnusedTime).
 func (t *transport) resetIdleTimer() {
 	t.idleTimer.Reset(tuning.Get().UnusedTime)
 	select {
@@ -24,8 +24,8 @@ func (t *transport) resetIdleTimer() {
 }
 
 // RequestPreVote implements raft.WithPreVote. Raft asks once in each election. With Config.Distant, several idle connections may
-// lead to a process that has ended, and each would cost an election. So the request is retried, which is safe because it changes
-// nothing at the peer.
+// lead to a process that has ended, and each would make one election fail. So the request is retried, which is safe because it
+// changes nothing at the peer.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	t.resetIdleTimer()
 	for failures := 0; ; failures++ {

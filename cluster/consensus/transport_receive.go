@@ -15,8 +15,8 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // receive delivers requests other than heartbeats to raft, until the transport is disconnected. Three kinds never reach raft:
 // entries that would overwrite this replica's snapshot (shouldReject, mixed_copies.go), the query for the files of an interrupted
-// transfer (answerFetched, snapshots_resume.go), and the probe for a lost leader, if the leader is indeed lost (answerLeaderlessProbe,
-// election_refused_port.go).
+// transfer (answerFetched, snapshots_resume.go), and the probe that asks whether this replica is leaderless, if its leader's port
+// has refused a connection (answerLeaderlessProbe, election_refused_port.go).
 func (t *transport) receive() {
 	for {
 		select {
