@@ -119,7 +119,7 @@ func (s *Service) isOutage(e *entry, err error, startView *view.Table) bool {
 // deliver calls the method of a reminder.
 func (s *Service) deliver(e *entry, tick wire.Tick) error {
 	h := s.method(e)
-	background := wire.Background{Timeout: wire.LimitsOf(h).Timeout, Position: s.source.causePosition()}
+	background := wire.Background{Timeout: wire.LimitsOf(h).Timeout, Position: s.source.commitPosition()}
 	switch {
 	case e.IsAlwaysActive():
 		if wanted, err := s.shouldActivate(e); !wanted {
@@ -369,7 +369,7 @@ func (s *Service) recordResult(e *entry, tick wire.Tick, v outcome, err error) {
 		e.queue.leave(e)
 	}
 
-	if v != delivered && v != notReached && e.successor == nil { // A successor counts the failure itself.
+	if v != delivered && v != notReached && e.successor == nil { // The entry that replaces e counts it: see successor.go.
 		e.queue.failures++
 	}
 	if !isOneShot && (v == delivered || v == deadLettered || v == skipped) {

@@ -56,9 +56,9 @@
 // ordered by the time of the next attempt, or is parked because too many calls to its receiver are in flight. For five minutes,
 // failures that occur because other grains lose their silos do not count as attempts.
 //
-// Each entry belongs to a slot. A slot is partial when it moves to this silo, and after each membership change. It is complete
-// once the loop has loaded all reminders for which its progress has exceptions (completeSlots). It is frozen when the silo loses
-// it, and dirty while its progress has to be written.
+// Each entry belongs to a slot. A slot is partial (partially loaded) when it moves to this silo, and after each membership
+// change. It is complete once the loop has loaded all reminders for which its progress has exceptions (completeSlots). It is
+// frozen when the silo loses it, and dirty while its progress has to be written.
 //
 // The invariant is that a progress record never covers a tick that is still to be delivered. The section "Periodic scans"
 // describes the one case in which it may. A slot's scan watermarks give the time up to which scans have loaded all ticks, so each
@@ -96,10 +96,10 @@
 //
 // # Periodic scans
 //
-// Only the first tick of a recurring reminder writes a state. About twice a minute, a scan goes through its index, loads the
-// ticks of the next minute, and skips the other phases and crontabs (scan.go). Scans get shorter and more frequent if over
-// 16,384 ticks fall within one. After a start or a membership change, the first scan reads the whole index. It compares each row
-// with the progress of its slot, and loads only what is overdue. A progress record has:
+// Only the first tick of a recurring reminder writes the grain's record. About twice a minute, a scan goes through its index,
+// loads the ticks of the next minute, and skips the other phases and crontabs (scan.go). Scans get shorter and more frequent if
+// over 16,384 ticks fall within one. After a start or a membership change, the first scan reads the whole index. It compares each
+// row with the progress of its slot, and loads only what is overdue. A progress record has:
 //
 //   - A slot-wide time. All ticks up to that time were delivered.
 //   - Watermarks, while a scan is behind schedule. Each gives a later time for the reminders before a scan position in one
@@ -116,7 +116,8 @@
 // making a durable call or publishing at that grain. Scans pause while confirmations fall behind.
 //
 // Earlier releases cannot confirm, so confirmation begins once all silos are upgraded. Until then, only the holder knows which
-// reminders are new (recent.go). A move of the grain then drops the ticks before a commit that is over 10 seconds late.
+// reminders are new (recent.go). If a reminder is then committed over 10 seconds after it was set, a move of its grain drops the
+// ticks that were due before the commit.
 //
 // # Several ledgers
 //
@@ -133,8 +134,8 @@
 //
 //   - To one grain: 64 durable calls, or 512 if the method is reentrant. If it is not, and a call has waited 30 seconds for the
 //     turn, the limit is 2 for a minute.
-//   - In their first five seconds, or on other silos: 4,096.
-//   - For longer, on this silo: 32,768 more.
+//   - Calls that have run for less than five seconds, or that run on other silos: 4,096.
+//   - Calls that have run on this silo for more than five seconds: 32,768 more.
 //   - On one other silo: 16 MiB, and 2,048 calls with the default silo.Config.PeerCalls.
 //
 // Except for the limit per grain, each limit is half of a budget that all methods share. Each method leaves as much of that
@@ -158,9 +159,10 @@
 //
 // # Postponed calls
 //
-// Further calls that fail or wait are postponed, the youngest first, so that they do not delay other calls. Each goes back to the
-// ledger for as long as it has waited so far, from five seconds to five minutes, and keeps its count of attempts. That costs a
-// write for each grain that stores such calls. A postponed call stays unloaded even if its receiver becomes free.
+// Blocked calls that exceed the limit under "Memory" are postponed, the youngest first, so that they do not delay other calls.
+// Each goes back to the ledger for as long as it has waited so far, from five seconds to five minutes, and keeps its count of
+// attempts. That costs a write for each grain that stores such calls. A postponed call stays unloaded even if its receiver
+// becomes free.
 //
 // # Metrics
 //

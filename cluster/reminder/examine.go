@@ -86,7 +86,7 @@ func (s *Service) Examine(f *wire.Findings) {
 		source := wire.FromTick
 		name := key.kind + "." + q.name
 
-		if key.post {
+		if key.isCall {
 			area = wire.AreaDurableCall
 			source = wire.FromCall
 		}

@@ -135,7 +135,7 @@ func rowOf(r wire.Reminder) commit.Mark {
 	}
 
 	var p tickSchedule
-	if schedule.Cron == "" || strings.HasPrefix(schedule.Cron, "@every") { // a crontab depends on the silo's zones
+	if schedule.Cron == "" || strings.HasPrefix(schedule.Cron, "@every") { // a crontab depends on the silo's time zone database
 		p, _ = tickScheduleOf(schedule, r.Set)
 		if p == nil {
 			return commit.Mark{List: unreadableIndex}
@@ -150,7 +150,7 @@ func rowOf(r wire.Reminder) commit.Mark {
 	return commit.Mark{List: recurringIndex + method, Order: orderOf(p, schedule.Cron), Brief: string(summary)}
 }
 
-// phaseBits is how many low bits of an order hold the phase. The period is above them: see orderOf.
+// phaseBits is how many low bits of a row's sort key (Order) hold the phase. The period is above them: see orderOf.
 const phaseBits = 31
 
 // orderOf returns a sort key that groups reminders that tick together. For a crontab it is the crontab's hash, which is negative.
@@ -175,9 +175,9 @@ func modulo(a, b int64) int64 { return (a%b + b) % b }
 // templateEntryOf returns a dummy entry with the fields that the name of an index encodes: the method, and for durable calls the
 // receiver's kind.
 func templateEntryOf(kind, index string) *entry {
-	number, receiverKind, post := strings.Cut(index[1:], " ")
+	number, receiverKind, isCall := strings.Cut(index[1:], " ")
 	method, _ := strconv.ParseUint(number, 10, 32)
-	return &entry{grain: wire.NewID(kind, ""), Reminder: wire.Reminder{Method: uint32(method), Post: post, To: wire.NewID(receiverKind, "")}}
+	return &entry{grain: wire.NewID(kind, ""), Reminder: wire.Reminder{Method: uint32(method), Post: isCall, To: wire.NewID(receiverKind, "")}}
 }
 
 // loadsLazily reports whether the work of an index is left in the ledger until it is nearly due. Work for a method that this build

@@ -6,7 +6,7 @@ import "github.com/martinelli-go/martinelli/grains/wire"
 type queueKey struct {
 	kind   string
 	number uint32
-	post   bool
+	isCall bool
 	// overlapping marks a second queue, for reminders that have replaced one whose tick still runs. The running tick may wait for
 	// the new reminder's tick, as a saga's call waits for its Cancel. So this queue has its own limit of calls in flight.
 	overlapping bool

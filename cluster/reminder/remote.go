@@ -158,8 +158,8 @@ func (r *remote) missed() func(wire.ID) bool {
 	return func(grain wire.ID) bool { return gaps[r.ledgerOf(grain).number-1] }
 }
 
-// causePosition implements source. Work that is stored in another ledger does not reveal when ledger 0 decided its transaction.
-func (*remote) causePosition() uint64 { return 0 }
+// commitPosition implements source. Work that is stored in another ledger does not reveal when ledger 0 decided its transaction.
+func (*remote) commitPosition() uint64 { return 0 }
 
 func (r *remote) read(ctx context.Context, l *followedLedger, q link.ReadRequest) (link.ReadReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)

@@ -110,25 +110,25 @@ type changeSet struct {
 	changed   chan struct{}             // capacity one: a second signal would add nothing
 	knownUpTo atomic.Pointer[time.Time] // all commits before this time were reported
 
-	mu       sync.Mutex
-	grains   map[wire.ID]struct{} // the grains whose reminders have changed
-	all      bool                 // the set of grains that this silo serves may have changed, or restored is set
-	restored bool                 // changes were missed, so the reminders of any grain may have changed
+	mu            sync.Mutex
+	grains        map[wire.ID]struct{} // the grains whose reminders have changed
+	all           bool                 // the set of grains that this silo serves may have changed, or changesMissed is set
+	changesMissed bool                 // changes were missed, so the reminders of any grain may have changed
 }
 
 // take returns the changes since the previous call, and resets the set.
-func (n *changeSet) take() (grains map[wire.ID]struct{}, all, restored bool) {
+func (n *changeSet) take() (grains map[wire.ID]struct{}, all, changesMissed bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
 	grains = n.grains
 	all = n.all
-	restored = n.restored
+	changesMissed = n.changesMissed
 	n.grains = map[wire.ID]struct{}{}
 	n.all = false
-	n.restored = false
+	n.changesMissed = false
 
-	return grains, all, restored
+	return grains, all, changesMissed
 }
 
 // membershipChanged records that the membership has changed.
@@ -253,7 +253,7 @@ func (s *Service) reportChange(id wire.ID) {
 	s.changes.mu.Lock()
 	if id.IsZero() {
 		s.changes.all = true
-		s.changes.restored = true
+		s.changes.changesMissed = true
 	} else {
 		s.changes.grains[id] = struct{}{}
 	}
@@ -310,7 +310,7 @@ func (s *Service) syncEntries() {
 		s.horizon.knownUpTo, s.horizon.advanced = *knownUpTo, true
 	}
 
-	changed, all, restored := s.changes.take()
+	changed, all, changesMissed := s.changes.take()
 	if current := s.View(); current != s.view {
 		s.view = current
 		all = true
@@ -318,7 +318,7 @@ func (s *Service) syncEntries() {
 
 	s.horizon.at = max(s.horizon.at, time.Now().Unix()+lookahead)
 	if all {
-		s.addStale(changed, restored)
+		s.addStale(changed, changesMissed)
 		s.rewind()
 	}
 
@@ -341,9 +341,9 @@ func (s *Service) syncEntries() {
 }
 
 // addStale adds to dest the grains in memory whose slots have moved, or whose changes the source has missed.
-func (s *Service) addStale(dest map[wire.ID]struct{}, restored bool) {
+func (s *Service) addStale(dest map[wire.ID]struct{}, changesMissed bool) {
 	missed := func(wire.ID) bool { return false }
-	if restored {
+	if changesMissed {
 		missed = s.source.missed()
 	}
 

@@ -20,9 +20,9 @@ type source interface {
 	// missed returns a predicate for the grains that the calls of reportChange with the zero ID referred to, since the last call
 	// of missed.
 	missed() func(wire.ID) bool
-	// causePosition returns a position of ledger 0 that is at or after the commits that stored all work loaded so far, or 0 if it
+	// commitPosition returns a position of ledger 0 that is at or after the commits that stored all work loaded so far, or 0 if it
 	// knows none.
-	causePosition() uint64
+	commitPosition() uint64
 }
 
 // prefetchBatch is how many grains are passed to source.prefetch at once.
@@ -47,7 +47,7 @@ func (r replica) load(_ context.Context, grain wire.ID) (commit.Attempt, []byte,
 
 func (r replica) list(q commit.ListQuery) (commit.ListPage, error) { return r.List(q) }
 
-func (r replica) causePosition() uint64 { return r.Pos() }
+func (r replica) commitPosition() uint64 { return r.Pos() }
 
 func (replica) prefetch([]wire.ID) {}
 

@@ -28,7 +28,7 @@ type watermark struct {
 	writerKnownUpTo time.Time `pb:"5"`
 }
 
-// wholeIndex is an order that sorts after all rows.
+// wholeIndex is a sort key that sorts after all rows.
 const wholeIndex = math.MaxInt64
 
 func (c watermark) compare(order int64, key string) int {

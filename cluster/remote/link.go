@@ -395,7 +395,7 @@ func (l *Link) setState(sess *siloSession, cause error) {
 	l.siloSession = sess
 	l.offlineErr = cause
 
-	// Silos of another cluster make the link fail all requests (Bar). With a session, cause is nil, which ends that state.
+	// Silos of another cluster make the link fail all requests (wire.Barrier). With a session, cause is nil, which ends that state.
 	isOtherCluster := errors.Is(cause, wire.ErrOtherCluster) && l.Barred() == nil
 	if sess != nil || isOtherCluster {
 		l.engine.Bar(cause)

@@ -16,8 +16,8 @@ import (
 // write that must take effect only once.
 //
 // A write with an id takes two requests. The first writes nothing, and gets the list of replicas (protocol.Choose). The second names
-// one of them in Only. So this node knows which replica may have the write, even if no reply comes. It records that replica in
-// Once.Silo, and a retry goes only to that replica.
+// one of them in Request.Only. So this node knows which replica may have the write, even if no reply comes. It records that
+// replica in Once.Silo, and a retry goes only to that replica.
 
 func (e *engine) lattice(kind string) (wire.Lattice, error) {
 	k := e.link.config.Kinds[kind].Variable()

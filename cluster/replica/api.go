@@ -204,7 +204,7 @@ type (
 		Ticket  uint64
 	}
 	// Changed reports that a novelty that arrived from From is durable now and can be shown to watchers. The node's own writes
-	// (Local) are not announced.
+	// (Local) are not reported.
 	Changed struct {
 		Key     wire.ID
 		Novelty []byte

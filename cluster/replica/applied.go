@@ -91,7 +91,7 @@ func (m *Machine) tickApplied() {
 	}
 
 	for m.applied.len() > 0 {
-		if a := m.applied.first(); m.now-a.since < m.cfg.Retry/holdDivisor && !m.reachedByAll(a.deltas) {
+		if a := m.applied.first(); m.now-a.since < m.cfg.Retry/announceDivisor && !m.reachedByAll(a.deltas) {
 			return
 		}
 		m.releaseApplied()

@@ -20,8 +20,8 @@ const (
 	// maxFlooded is the number of replica peers up to which a node starts no tree. Among three nodes a tree would save two frames,
 	// cost two control messages, and make the detour around a broken link slower.
 	maxFlooded = 2
-	// An announcement waits for Config.Retry/holdDivisor. Meanwhile the tree delivers the payload, or the root declares it stable.
-	holdDivisor = 2
+	// An announcement waits for Config.Retry/announceDivisor. Meanwhile the tree delivers the payload, or the root declares it stable.
+	announceDivisor = 2
 	// maxRoots is the number of roots whose trees are kept, at least.
 	maxRoots = 1 << 12
 	// rootless is the root of a redundant novelty. Every node gets such a novelty independently, so it has no tree.
@@ -63,14 +63,14 @@ func (m *Machine) replicaSetHash(replicaPeers []*peer) uint64 {
 // pendingAnnouncement is a broadcast that waits to be announced.
 type pendingAnnouncement struct {
 	frame
-	recipients []*peer
-	since      time.Duration
-	covered    bool // the root has the same replica set hash as this node, so it sends directly to all of this node's replica peers
+	recipients     []*peer
+	since          time.Duration
+	sameReplicaSet bool // the root has the same replica set hash as this node, so it sends directly to all of this node's replica peers
 }
 
 // isObsolete reports whether all replica peers are known to have the broadcast, or its variable was evicted.
 func (h *pendingAnnouncement) isObsolete() bool {
-	return h.covered && h.broadcast.stable || h.broadcast.entry.evicted
+	return h.sameReplicaSet && h.broadcast.stable || h.broadcast.entry.evicted
 }
 
 // announcementQueue holds the pending announcements, numbered in order.
@@ -102,8 +102,8 @@ func (m *Machine) disseminate(l unloggedNovelty, redundant bool) {
 		e.busyUntil = m.retryPeriod() + 2
 	}
 
-	covered := t != nil && (f.broadcast.replicaSetHash == m.replicaSetHash(replicaPeers) || m.hooks.trustReplicaSetHash.On())
-	pending := pendingAnnouncement{frame: f, since: m.now, covered: covered}
+	sameReplicaSet := t != nil && (f.broadcast.replicaSetHash == m.replicaSetHash(replicaPeers) || m.hooks.trustReplicaSetHash.On())
+	pending := pendingAnnouncement{frame: f, since: m.now, sameReplicaSet: sameReplicaSet}
 	for _, p := range replicaPeers {
 		switch {
 		case p.id == l.from || slices.Contains(l.otherHolders, p.id) || f.broadcast != nil && p.incarnationHash == f.broadcast.root:
@@ -124,15 +124,15 @@ func (m *Machine) disseminate(l unloggedNovelty, redundant bool) {
 }
 
 // lazy reports whether a neighbour gets an announcement instead of the payload. t is nil at the root, which sends the payload to
-// all. A redundant novelty is only announced. If the root reaches all replica peers itself (covered), a link is lazy until it is
-// grafted. Otherwise it is eager until it is pruned.
+// all. A redundant novelty is only announced. If the root reaches all replica peers itself (sameReplicaSet), a link is lazy until
+// it is grafted. Otherwise it is eager until it is pruned.
 func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 	switch {
 	case h.broadcast == nil:
 		return false
 	case h.broadcast.root == rootless:
-		return p.trees
-	case h.covered:
+		return p.supportsTrees
+	case h.sameReplicaSet:
 		return !t.Grafted(p.id)
 	}
 
@@ -164,7 +164,7 @@ func (m *Machine) countAck(bc *broadcast) {
 	}
 
 	for _, p := range bc.replicaPeers {
-		if p.up && p.trees {
+		if p.up && p.supportsTrees {
 			p.treeControl.stable = append(p.treeControl.stable, bc.id)
 		}
 	}
@@ -182,12 +182,12 @@ func (m *Machine) queueAnnouncement(pending pendingAnnouncement) {
 // releaseDue sends the announcements that have waited long enough. It includes those that have waited half as long, so that a
 // busy node sends its announcements in a few batches per second.
 func (m *Machine) releaseDue() {
-	for wait := m.cfg.Retry / holdDivisor; m.announcements.len() > 0; m.releaseAnnouncement() {
+	for wait := m.cfg.Retry / announceDivisor; m.announcements.len() > 0; m.releaseAnnouncement() {
 		if pending := m.announcements.at(0); !pending.isObsolete() {
 			if m.now-pending.since < wait {
 				return
 			}
-			wait = m.cfg.Retry / holdDivisor / 2
+			wait = m.cfg.Retry / announceDivisor / 2
 		}
 	}
 }
@@ -224,7 +224,7 @@ func (m *Machine) announceAll(p *peer) {
 // announce puts an announcement into a stream. Its payload stays in the window until the neighbour has logged it, whichever node
 // sent it. A neighbour whose build does not support trees is sent the payload.
 func (m *Machine) announce(p *peer, f frame) {
-	f.lazy = p.trees
+	f.lazy = p.supportsTrees
 	if m.shares(f.broadcast.entry, p) {
 		m.push(p, f.broadcast.entry, f, false)
 	}

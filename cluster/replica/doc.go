@@ -114,5 +114,5 @@
 //   - A dirty variable moves to a request in openRequests, until the answer arrives. It is in stuck if it cannot be repaired, or
 //     if the neighbour's host is sending it in chunks. It is in transferring while this node's host sends it in chunks.
 //
-// Handlers call touch for the peers that may have something to send. Step ends by calling pump for each of those peers.
+// Handlers call touch for the peers that may have something to send. Step ends by calling sendDue for each of those peers.
 package replica

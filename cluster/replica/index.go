@@ -55,7 +55,7 @@ type index struct {
 // bucket holds the variables in one range of positions.
 type bucket struct {
 	entries   []*entry
-	unloaded  unloadedList // see rest.go
+	unloaded  unloadedList // see unload.go
 	counted   uint64       // the unloaded variables are in the kind's sums if this is the kind's generation
 	undivided bool         // it also holds the variables of the next bucket, until index.at divides it
 }

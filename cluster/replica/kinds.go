@@ -27,7 +27,7 @@ type kind struct {
 	evicted   int              // how many of changed are evicted
 }
 
-// maxChanged bounds kind.changed, or 1/32 of the number of the kind's variables does, whichever is greater. If more variables
+// kind.changed holds at most maxChanged variables, or 1/32 of the kind's variables if that is more. If more variables
 // have changed, the kind's sums are unknown, and a pass goes through all its variables.
 const maxChanged = 1 << 10
 

@@ -19,7 +19,7 @@ import (
 // This file contains the machine's state and its entry point, Step. A local write goes straight to disseminate (broadcast.go). A
 // neighbour's delta is joined at once (join), and its novelty goes to the host as a Log effect. Only when the host answers Logged
 // is the novelty reported as Changed, forwarded and acknowledged (onLogged). Handlers call touch for the neighbours that may have
-// something to send, and Step ends by calling pump (stream.go) for each of them.
+// something to send, and Step ends by calling sendDue (stream.go) for each of them.
 
 // Machine synchronises the variables of one node with its neighbours. See the package's documentation for
 // what it does and package machine for how it is driven.
@@ -190,10 +190,10 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 		panic(fmt.Sprintf("replica: unknown input %T", in))
 	}
 
-	for i := 0; i < len(m.touched); i++ { // pump may touch a peer again, because the end of a pass adds a frame
+	for i := 0; i < len(m.touched); i++ { // sendDue may touch a peer again, because the end of a pass adds a frame
 		p := m.touched[i]
 		p.touched = false
-		m.pump(p)
+		m.sendDue(p)
 	}
 
 	m.touched = m.touched[:0]
@@ -291,7 +291,7 @@ func (m *Machine) receive(in Received) {
 	}
 
 	m.touch(p)
-	p.trees = msg.trees
+	p.supportsTrees = msg.trees
 
 	switch {
 	case msg.treeControl != nil:
@@ -411,7 +411,7 @@ func (m *Machine) send(p *peer, msg message) {
 	}
 }
 
-// touch makes Step call pump for p before it returns.
+// touch makes Step call sendDue for p before it returns.
 func (m *Machine) touch(p *peer) {
 	if !p.touched {
 		p.touched = true

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A pass finds the variables that differ between this node and one neighbour. pump calls pumpPass, which sends one request
+// A pass finds the variables that differ between this node and one neighbour. sendDue calls advancePass, which sends one request
 // at a time, and repeats it until it is answered:
 //
 //  1. askTotals finds the kinds that differ (kinds.go). Its answer sets pass.kindsAnswered, and fills pass.todo.
@@ -19,7 +19,8 @@ import (
 //  4. onSumsReply marks the variables that differ as dirty, and moves the cursor. After the last kind it sets pass.allCompared.
 //  5. repair.go repairs the dirty variables, and then calls finishPass.
 //
-// Both sides count the variables that they add up. That makes the sums of a kind valid again for step 1.
+// While they sum a range, both sides also add its variables to their kind's sums (Machine.count). That makes those sums valid
+// again for step 1.
 
 const (
 	// passRanges and passEntries bound one comparison, in ranges and in variables. The host holds its lock during a
@@ -52,8 +53,8 @@ type pass struct {
 	wait          time.Duration
 }
 
-// pumpPass begins a pass, makes its next comparison or repeats it.
-func (m *Machine) pumpPass(p *peer) {
+// advancePass begins a pass, makes its next comparison or repeats it.
+func (m *Machine) advancePass(p *peer) {
 	ps := &p.pass
 	if ps.wanted && !ps.running && m.cfg.Fetching(p.id) {
 		ps.at = m.now
@@ -258,13 +259,13 @@ func (m *Machine) differs(p *peer, x *index, lo, last, want uint64, visited *int
 }
 
 // onSumsReply marks the variables that differ as dirty, and continues the pass.
-func (m *Machine) onSumsReply(p *peer, pg *sumsReply) {
+func (m *Machine) onSumsReply(p *peer, reply *sumsReply) {
 	ps := &p.pass
-	if pg.id != ps.request || ps.request == 0 || !ps.kindsAnswered {
+	if reply.id != ps.request || ps.request == 0 || !ps.kindsAnswered {
 		return
 	}
 
-	if pg.last < ps.cursor || pg.last > ps.last {
+	if reply.last < ps.cursor || reply.last > ps.last {
 		m.reportFailure(wire.ID{}, p.id, &MessageError{From: p.id, Why: "the answer does not match the requested comparison"})
 		return
 	}
@@ -272,17 +273,17 @@ func (m *Machine) onSumsReply(p *peer, pg *sumsReply) {
 	cursor := ps.cursor
 	x := m.scope(ps.todo[0])
 	ps.request = 0
-	ps.cursor = pg.last + 1
-	if pg.last == math.MaxUint64 {
+	ps.cursor = reply.last + 1
+	if reply.last == math.MaxUint64 {
 		ps.cursor = 0
 		ps.last = 0
 		ps.todo = ps.todo[1:]
 		ps.allCompared = len(ps.todo) == 0
 	}
 
-	for _, s := range pg.segments {
-		if s.lo <= s.last && s.lo >= cursor && s.last <= pg.last {
-			m.markDiffering(p, x, s, pg.stalled || m.stalled(p))
+	for _, s := range reply.segments {
+		if s.lo <= s.last && s.lo >= cursor && s.last <= reply.last {
+			m.markDiffering(p, x, s, reply.stalled || m.stalled(p))
 		}
 	}
 }

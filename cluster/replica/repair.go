@@ -11,7 +11,7 @@ import (
 // This file repairs single variables that may differ from a neighbour's. A pass or an overflowing window marks them as
 // dirty.
 //
-//  1. pump calls pumpRepair, which sends their digests in a request.
+//  1. sendDue calls advanceRepair, which sends their digests in a request.
 //  2. The neighbour answers each with the delta that this node lacks, and with its own digest (onDigests).
 //  3. This node joins that delta, and puts what the neighbour lacks into its stream (onAnswer).
 //
@@ -94,9 +94,9 @@ func (m *Machine) markDirty(p *peer, e *entry) {
 	p.dirty.add(e)
 }
 
-// pumpRepair repeats requests that have waited for too long and sends new ones, as long as the window has capacity for the deltas
+// advanceRepair repeats requests that have waited for too long and sends new ones, as long as the window has capacity for the deltas
 // that the answers will add.
-func (m *Machine) pumpRepair(p *peer) {
+func (m *Machine) advanceRepair(p *peer) {
 	for p.inTransit.len() > 0 && p.inTransit.first().at <= m.now {
 		m.markDirty(p, p.inTransit.pop().entry)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // This file is the reliable stream of novelties to and from each neighbour, over messages that may be lost or reordered. The
-// sender numbers its frames and keeps them in a window (push), sends and retransmits them (pump), and drops them when they are
+// sender numbers its frames and keeps them in a window (push), sends and retransmits them (sendDue), and drops them when they are
 // acknowledged (onAck). The receiver joins frames in order (onBatch), and acknowledges them only when the host has logged them
 // (releaseAcks). A window that overflows is dropped, and its variables are repaired instead (dropWindow).
 
@@ -34,7 +34,7 @@ type peer struct {
 	touched     bool
 
 	incarnationHash uint64      // identifies its incarnation
-	trees           bool        // its build supports trees, according to its messages
+	supportsTrees   bool        // its build supports trees, according to its messages
 	treeControl     treeControl // what the next Tick sends it
 	announced       uint64      // the entries of Machine.announcements below this number are already in its stream
 
@@ -200,8 +200,8 @@ func (m *Machine) dropWindow(p *peer) {
 	m.touch(p)
 }
 
-// pump sends p everything that is due: an acknowledgement, retransmissions, new frames, and the requests of passes and repairs.
-func (m *Machine) pump(p *peer) {
+// sendDue sends p everything that is due: an acknowledgement, retransmissions, new frames, and the requests of passes and repairs.
+func (m *Machine) sendDue(p *peer) {
 	if !p.up {
 		return
 	}
@@ -258,8 +258,8 @@ func (m *Machine) pump(p *peer) {
 		p.inFlight.push(p.sent)
 	}
 
-	m.pumpPass(p)
-	m.pumpRepair(p)
+	m.advancePass(p)
+	m.advanceRepair(p)
 }
 
 // sendFrames sends one message of frames from number first on, all below end, and returns the number after

@@ -2,9 +2,10 @@ package session
 
 import "time"
 
-// A timer calls onHeartbeatTimer at four equal intervals per Config.Silence. The session ends if nothing has arrived for three
-// intervals, or a write has made no progress for stuckIntervals. After an interval in which nothing arrived, the session sends a
-// ping. After an interval in which it received but did not send, it sends an unsolicited pong.
+// A timer calls onHeartbeatTimer at four equal intervals per Config.Silence, the timeout for detecting a broken connection. The
+// session ends if nothing has arrived for three intervals, or a write has made no progress for stuckIntervals. After an interval
+// in which nothing arrived, the session sends a ping. After an interval in which it received but did not send, it sends an
+// unsolicited pong.
 
 // checksPerSilence is how often a session checks its connection within Config.Silence.
 const checksPerSilence = 4
@@ -27,7 +28,7 @@ func (s *Session) onHeartbeatTimer() {
 	}
 }
 
-// isDead counts one interval, and reports whether the link is dead. If not, it may queue a ping or a pong, and sets the timer
+// isDead counts one interval, and reports whether the connection is dead. If not, it may queue a ping or a pong, and sets the timer
 // again.
 func (s *Session) isDead() bool {
 	s.mu.Lock()

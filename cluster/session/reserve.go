@@ -15,9 +15,9 @@ import (
 // bytes. Bytes that really are in memory also count against the Budget, which refuses and never waits. A reservation does not
 // count against the Budget.
 //
-// The bytes of an answer are reserved (Reserve), then kept (Keep), then unsent (queueAnswer), and free once the writer has taken
-// them (releaseAnswers). Reservations are granted in the order of their calls. Handlers that keep bytes could fill the limit and
-// wait for each other. So one request at a time may exceed the limit: see answerMemory.overLimit.
+// The bytes of an answer are reserved (Reserve), then held by the handler (Keep), then unsent (queueAnswer), and free once the
+// writer has taken them (releaseAnswers). Reservations are granted in the order of their calls. Handlers that hold bytes could
+// fill the limit and wait for each other. So one request at a time may exceed the limit: see answerMemory.overLimit.
 
 // Budget is memory that several sessions share. Its methods do not wait, and do not call a session.
 type Budget interface {
@@ -41,7 +41,7 @@ const (
 
 // answerMemory counts the bytes that use the session's limit for answers. Session.mu guards it.
 type answerMemory struct {
-	building int // reserved or kept by handlers
+	building int // reserved or held by handlers
 	unsent   int // in the queues
 	waiting  []*reservation
 	// overLimit is the one request that may reserve although the limit is reached, as long as few answers are waiting to be sent.

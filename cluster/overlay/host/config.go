@@ -14,17 +14,17 @@ import (
 
 // Config specifies where a node listens, which nodes it joins and how it behaves.
 type Config struct {
-	// Overlay chooses the membership and the timing.
+	// Overlay chooses the membership protocol and the timing.
 	Overlay overlay.Config
 	// Name identifies the overlay. Nodes with different names refuse each other.
 	Name string
 
-	// Listen is the host:port where other nodes reach this one. Port 0 chooses a free port. Only a client of ClientServer may
-	// leave it empty.
+	// Listen is the host:port where other nodes reach this one. Port 0 chooses a free port. Only a client in the
+	// [overlay.ClientServer] topology may leave it empty.
 	Listen string
 	// Advertise is the host:port that others use to reach Listen, if it differs. The node's id is a hash of it.
 	Advertise string
-	// Join lists the host:port of contacts. It may include this node. With Static they are its neighbours.
+	// Join lists the host:port of contacts. It may include this node. With [overlay.Static] membership, they are its neighbours.
 	Join []string
 	// Monitors lists the host:port of the nodes that this one reports its links to.
 	Monitors []string

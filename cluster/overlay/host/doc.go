@@ -1,12 +1,12 @@
 // Package host runs a node of package overlay over TCP.
 //
-// Two nodes share a connection for both directions, so a client of ClientServer needs no port. A connection ends when
-// its peer has been silent for twice the overlay's Timeout. A node of HyParView therefore keeps about ten connections,
-// however large the overlay is. Package actor is not used: it keeps a connection to every node that it has met, and its
-// libraries alone add 3 MB to a process.
+// Two nodes share a connection for both directions, so a client in the [overlay.ClientServer] topology needs no port. A
+// connection ends when its peer has been silent for twice the overlay's Timeout. A node that uses the HyParView membership
+// protocol therefore keeps about ten connections, however large the overlay is. Package actor is not used: it keeps a connection
+// to every node that it has met, and its libraries alone add 3 MB to a process.
 //
-// All nodes may have the same Config.Join, and start in any order. A node refuses nodes with a different name, membership or CA:
-// see [Foreign].
+// All nodes may have the same Config.Join, and start in any order. A node refuses nodes with a different name, membership
+// protocol or CA: see [Foreign].
 package host
 
 // For maintainers.

@@ -91,8 +91,8 @@ func (n *Node) handshake(ctx context.Context, raw net.Conn, addr string,
 	}()
 
 	socket = raw
-	if n.keys != nil {
-		socket = n.keys.secure(raw, wrapTLS, n.cfg.Logger)
+	if n.certLoader != nil {
+		socket = n.certLoader.secure(raw, wrapTLS, n.cfg.Logger)
 	}
 
 	raw.SetDeadline(time.Now().Add(helloTimeout))

@@ -31,14 +31,14 @@ const (
 type Node struct {
 	overlay.Driver
 
-	cfg      Config
-	hello    hello
-	keys     *keys // nil without TLS
-	listener net.Listener
-	started  time.Time
-	ctx      context.Context // ends with Stop
-	cancel   context.CancelFunc
-	running  sync.WaitGroup // all goroutines
+	cfg        Config
+	hello      hello
+	certLoader *certLoader // nil without TLS
+	listener   net.Listener
+	started    time.Time
+	ctx        context.Context // ends with Stop
+	cancel     context.CancelFunc
+	running    sync.WaitGroup // all goroutines
 
 	mu         sync.Mutex // guards all fields below, and the fields of each conn that are marked so
 	changed    sync.Cond  // events were added or handled, a contact has answered, or the node has stopped
@@ -102,8 +102,8 @@ func Start(cfg Config) (*Node, error) {
 func (n *Node) open() (err error) {
 	cfg := &n.cfg
 	if !cfg.TLS.isZero() {
-		n.keys = &keys{files: cfg.TLS}
-		if _, err := n.keys.current(); err != nil {
+		n.certLoader = &certLoader{files: cfg.TLS}
+		if _, err := n.certLoader.current(); err != nil {
 			return configError("TLS", "cannot be used: %v", err)
 		}
 	}

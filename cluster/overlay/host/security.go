@@ -32,8 +32,8 @@ type TLS struct {
 
 func (t TLS) isZero() bool { return t.Cert == "" && t.Key == "" && t.CA == "" }
 
-// keys are the certificates in use.
-type keys struct {
+// certLoader holds the certificates in use, and reloads them when their files change.
+type certLoader struct {
 	files TLS
 
 	mu           sync.Mutex
@@ -43,7 +43,7 @@ type keys struct {
 
 // current returns the configuration for either end of a connection. It returns an error once for each change that makes the files
 // unusable, together with the previous configuration.
-func (k *keys) current() (*tls.Config, error) {
+func (k *certLoader) current() (*tls.Config, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
@@ -73,7 +73,7 @@ func (k *keys) current() (*tls.Config, error) {
 }
 
 // secure wraps a connection with tls.Client or tls.Server.
-func (k *keys) secure(raw net.Conn, wrapTLS func(net.Conn, *tls.Config) *tls.Conn, logger *slog.Logger) net.Conn {
+func (k *certLoader) secure(raw net.Conn, wrapTLS func(net.Conn, *tls.Config) *tls.Conn, logger *slog.Logger) net.Conn {
 	config, err := k.current()
 	if err != nil {
 		logger.Error("the TLS files have changed and cannot be used: the previous certificates stay in use", slog.Any("error", err))
