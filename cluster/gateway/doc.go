@@ -200,7 +200,7 @@
 // grows with the range and not with the family. From then on, each replica sends the name of a key that changes. The silo
 // passes it on if the device may read the key and does not hold it. The device then fetches it like any variable.
 //
-// Other devices must show a group of changes atomically. A cluster without groups takes none of these steps:
+// Every device must show a group of changes atomically. A cluster without groups takes none of these steps:
 //
 //  1. Before the first group changes a family, all silos record that family in the ledger. A silo that was removed may miss that
 //     record, so replicas send it nothing for its devices until it has joined again.
@@ -216,8 +216,8 @@
 //
 // A hook that refuses only an access whose Method is empty, which is a write of a grain's state in a transaction, is asked after
 // a principal's first attempt, and not before it. The reason is that programs call getters in transactions without declaring them
-// readonly. Before such a getter runs, the silo cannot distinguish it from a method that checks a guess and writes only when the
-// guess is wrong. Rules, and hooks that look at InBlock, refuse before the call.
+// readonly. Before such a getter runs, the silo cannot distinguish it from a method that checks a PIN and writes only when the
+// PIN is wrong. Rules, and hooks that look at InBlock, refuse before the call.
 //
 // The silo of a session adds the principal to the names that the session gives to PublishOnce (scopedName); the silo of the
 // stream does not. The reason is that the session's silo retries calls when a grain moves, and the name must stay the same

@@ -182,8 +182,8 @@ func (o *friendRequest) Tap(ids []wire.ID, maxBytes int) (uint64, func() commit.
 	after, end := o.config.Ledger.Tap(ids, maxBytes)
 	return after, func() commit.Tapped {
 		tapped := end()
-		for _, trace := range tapped.Variables {
-			o.node.sessionQuota.chargeValidation(len(trace.Receipts) + len(trace.Ties.All))
+		for _, variable := range tapped.Variables {
+			o.node.sessionQuota.chargeValidation(len(variable.Receipts) + len(variable.Ties.All))
 		}
 		return tapped
 	}
@@ -251,9 +251,9 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 	}
 }
 
-// State returns a variable that the device may read, as of a position of the ledger or later. The result past holds the encoded
+// State returns a variable that the device may read, as of a position of the ledger or later. It also returns the encoded
 // history markers (device.Mark) of that state: first the ledger's, then those of the silos whose replicas supplied the state.
-func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, err error) {
+func (o *friendRequest) State(id wire.ID, position uint64) (state, encodedMarkers []byte, err error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTimeout)
 	defer cancel()
 
@@ -293,8 +293,8 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, 
 }
 
 // Advance joins deltas that the ledger has just produced into a result of State, and renews the ledger's history marker.
-func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error) {
-	markers, err := device.DecodePast(past)
+func (o *friendRequest) Advance(id wire.ID, state, encodedMarkers []byte, deltas [][]byte) (newState, newMarkers []byte, err error) {
+	markers, err := device.DecodePast(encodedMarkers)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -38,13 +38,13 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 		return nil
 	}
 
-	past, err := device.DecodePast(p.Past)
+	markers, err := device.DecodePast(p.Past)
 	if err != nil {
 		return friend.Refusal{Why: err}
 	}
 
-	past.Cluster = o.config.Cluster
-	switch result, err := o.holds.checkMarkers(o.ctx, &past); {
+	markers.Cluster = o.config.Cluster
+	switch result, err := o.holds.checkMarkers(o.ctx, &markers); {
 	case err != nil:
 		return err
 	case result > device.Same: // the dots that the unit removes may now belong to other elements

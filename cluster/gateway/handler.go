@@ -43,8 +43,8 @@ type Config struct {
 	// with a certificate. A prefix also refuses the empty principal. A device that has connected before the prefix was set then
 	// belongs to a different principal.
 	Prefix string
-	// Reserved lists principals that no session may have. Use it for the principals of such certificates if it is too late to
-	// introduce a Prefix.
+	// Reserved lists principals that no session may have. Use it for the principals in the certificates of silos and clients,
+	// if it is too late to introduce a Prefix.
 	Reserved []string
 
 	// NoBlocks refuses the transactions that sessions begin. Grains that sessions call can still begin their own.

@@ -37,12 +37,12 @@ func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, er
 		return "", nil
 	}
 
-	past, err := device.DecodePast([]byte(hello))
+	markers, err := device.DecodePast([]byte(hello))
 	if err != nil {
 		return "", err
 	}
 
-	result, err := h.checkMarkers(ctx, &past)
+	result, err := h.checkMarkers(ctx, &markers)
 	marker := h.config.Mark(0)
 	g.keepsMarkers = true
 	g.restoreEpoch = marker.Era
@@ -50,8 +50,8 @@ func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, er
 	return string((&device.Past{Marks: []device.Mark{marker}, Verdict: result, Can: device.Can}).Append(nil)), err
 }
 
-// servePast is the handler of ServicePast. It returns the cluster's current markers, which the client sends in its next hello.
-func (h *Holds) servePast(context.Context, []byte) ([]byte, error) {
+// serveMarkers is the handler of ServicePast. It returns the cluster's current markers, which the client sends in its next hello.
+func (h *Holds) serveMarkers(context.Context, []byte) ([]byte, error) {
 	if h.config.Mark == nil {
 		return nil, nil
 	}
@@ -65,15 +65,15 @@ func MarkOf(p variablehost.Progress) device.Mark {
 
 // checkMarkers compares a device's markers with the cluster's history. The result is 0 for a device that has never connected to a
 // cluster.
-func (h *Holds) checkMarkers(ctx context.Context, past *device.Past) (device.Verdict, error) {
-	if past.Cluster == "" || len(past.Marks) == 0 || h.config.Judge == nil {
+func (h *Holds) checkMarkers(ctx context.Context, markers *device.Past) (device.Verdict, error) {
+	if markers.Cluster == "" || len(markers.Marks) == 0 || h.config.Judge == nil {
 		return 0, nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, checkMarkersTimeout)
 	defer cancel()
 
-	result, err := h.config.Judge(ctx, past)
+	result, err := h.config.Judge(ctx, markers)
 	if err != nil {
 		return 0, fmt.Errorf("the silo cannot tell yet whether it has all that this device has seen: %w", err)
 	}
@@ -83,12 +83,12 @@ func (h *Holds) checkMarkers(ctx context.Context, past *device.Past) (device.Ver
 
 // checkPeerMarkers checks markers that a device has received from a peer during its session. An error ends the session, and the next
 // welcome carries the result.
-func (d *deviceSession) checkPeerMarkers(past *device.Past) error {
-	if past == nil {
+func (d *deviceSession) checkPeerMarkers(markers *device.Past) error {
+	if markers == nil {
 		return nil
 	}
 
-	result, err := d.holds.checkMarkers(d.node.Session.Context(), past)
+	result, err := d.holds.checkMarkers(d.node.Session.Context(), markers)
 	if result > device.Same {
 		return errLostChanges
 	}

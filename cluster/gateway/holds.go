@@ -67,7 +67,7 @@ type HoldsConfig struct {
 	// compares the cluster's state with the markers that a device has seen. Without both functions, devices know a cluster only
 	// by its id.
 	Mark  func(pos uint64) device.Mark
-	Judge func(ctx context.Context, past *device.Past) (device.Verdict, error)
+	Judge func(ctx context.Context, markers *device.Past) (device.Verdict, error)
 	Cuts  CutsConfig
 	// Friends is nil if the silo does not serve friends.
 	Friends *FriendsConfig
@@ -134,7 +134,7 @@ func NewHolds(c HoldsConfig) *Holds {
 	// The second function is called when novelties of a variable may have been missed.
 	h.interests = c.Variables.Interests(h.onNovelty, func(id wire.ID) { h.onNovelty(id, nil) })
 	h.interests.OnPrefixes(h.onKeyChanged, h.onKeysMissed)
-	h.followLedger()
+	h.subscribeToLedger()
 
 	return h
 }
@@ -149,7 +149,7 @@ func (h *Holds) Close() {
 func (h *Holds) Attach(g *Guest) (detach func()) {
 	d := &deviceSession{holds: h, node: g}
 	g.Session.HandleNotify(session.ServiceSync, d.handleMessage)
-	g.Session.Handle(session.ServicePast, h.servePast)
+	g.Session.Handle(session.ServicePast, h.serveMarkers)
 
 	if h.config.Friends != nil {
 		g.Session.Handle(session.ServiceFriends, d.serveFriends)
@@ -173,7 +173,7 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 		}
 
 		for prefix := range d.prefixes {
-			d.unfollow(prefix)
+			d.releasePrefix(prefix)
 		}
 
 		d.detached = true
@@ -207,7 +207,7 @@ func (d *deviceSession) handleMessage(b []byte) error {
 	}
 
 	for _, f := range m.Follows {
-		if err := d.follow(f); err != nil {
+		if err := d.holdPrefix(f); err != nil {
 			return err
 		}
 	}

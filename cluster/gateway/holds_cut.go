@@ -17,8 +17,8 @@ import (
 
 // This file makes sure that a device never shows a part of a group. Replicas apply a group variable by variable, each at its own
 // time, so their novelties alone would show parts. But every silo has a replica of the ledger. So from the cluster's first group
-// on, the silo sends devices the ledger's deltas itself, entry by entry. This stream is called the feed. Each flush ends with a cut
-// (device.Cut): the position up to which the device was sent all groups completely.
+// on, the silo sends devices the ledger's deltas itself, entry by entry. This is the ledger's change feed. Each flush ends with a
+// cut (device.Cut): the position up to which the device was sent all groups completely.
 //
 // A variable's replica may be ahead of this silo's ledger. If groups change that kind of variable, its novelty therefore waits
 // until this silo's ledger has caught up with the leader (releaseDeferred). Such a novelty is called deferred. If the novelty is
@@ -66,13 +66,13 @@ type cuts struct {
 	releasing     bool
 }
 
-// followLedger subscribes to the ledger's feed. cuts.stop unsubscribes.
-func (h *Holds) followLedger() {
+// subscribeToLedger subscribes to the ledger's feed. cuts.stop unsubscribes.
+func (h *Holds) subscribeToLedger() {
 	ctx, cancel := context.WithCancel(context.Background())
-	unfollow := h.config.Cuts.Feed(h.ledgerApplied)
+	unsubscribe := h.config.Cuts.Feed(h.ledgerApplied)
 	h.cuts.ctx = ctx
 	h.cuts.stop = func() {
-		unfollow()
+		unsubscribe()
 		cancel()
 	}
 }

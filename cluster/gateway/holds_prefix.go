@@ -45,9 +45,9 @@ type heldPrefix struct {
 	retryDelay  time.Duration
 }
 
-// follow starts holding a prefix, or stops holding it if request.Number is 0. The caller holds the lock.
-func (d *deviceSession) follow(request device.Follow) error {
-	d.unfollow(request.Prefix)
+// holdPrefix starts holding a prefix, or stops holding it if request.Number is 0. The caller holds the lock.
+func (d *deviceSession) holdPrefix(request device.Follow) error {
+	d.releasePrefix(request.Prefix)
 	if request.Number == 0 {
 		return nil
 	}
@@ -64,8 +64,8 @@ func (d *deviceSession) follow(request device.Follow) error {
 	return nil
 }
 
-// unfollow ends the hold of a prefix. The caller holds the lock.
-func (d *deviceSession) unfollow(prefix wire.ID) {
+// releasePrefix ends the hold of a prefix. The caller holds the lock.
+func (d *deviceSession) releasePrefix(prefix wire.ID) {
 	if f := d.prefixes[prefix]; f != nil {
 		f.suspend()
 		if f.retry != nil {

@@ -17,7 +17,7 @@ import (
 
 // A push (commit.HandIn) brings a batch of a device's changes into the ledger. handleMessage (holds.go) starts servePush on a
 // goroutine of its own, one at a time per device. Each change goes through the quotas (quota_push.go), a size check, the hooks
-// (push_authorize.go) and a check by the variable's replicas (push_admit.go).
+// (push_authorize.go) and a check by the variable's replicas (push_validate.go).
 //
 // A change then has one of three outcomes. The ledger applies it. Or the ledger counts its refusal, which is final. Or it is left
 // out, and the device resends it later. Pushes with groups take the path in push_groups.go.

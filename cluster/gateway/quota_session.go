@@ -227,12 +227,12 @@ func (s *sessionQuota) serve(ctx context.Context, service session.Service, kind 
 			permit.Time = readPermitTime
 		}
 
-		var leave func()
-		precharged, leave, err = s.awaitPermit(ctx, permit, now)
+		var release func()
+		precharged, release, err = s.awaitPermit(ctx, permit, now)
 		if err != nil {
 			return nil, err
 		}
-		defer leave()
+		defer release()
 	}
 
 	answer, err = handle(ctx, b)
@@ -252,7 +252,7 @@ func (s *sessionQuota) serve(ctx context.Context, service session.Service, kind 
 
 // awaitPermit waits for the permit, and then for the request's turn. The result precharged is the work that was charged for the
 // answer in advance.
-func (s *sessionQuota) awaitPermit(ctx context.Context, permit *quota.Place, since time.Time) (precharged int64, leave func(), err error) {
+func (s *sessionQuota) awaitPermit(ctx context.Context, permit *quota.Place, since time.Time) (precharged int64, release func(), err error) {
 	if permit.Ready != nil {
 		select {
 		case <-permit.Ready:

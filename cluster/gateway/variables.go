@@ -18,8 +18,8 @@ import (
 //
 // The request has the client's wire.Consistency, field by field. With Session set, Stamps are what the client's session token has
 // seen of the variable, and the reply has the new stamps. With Tail set, the read waits for the novelties after the watcher's
-// position in the variable's changes, which Trail and Number give (see wire.Tail). The Body of a read is a question
-// (wire.Question): a partial read, which a replica may answer instead of sending the whole state.
+// position in the variable's changes, which Trail and Number give (see wire.Tail). A read with a Body is a partial read
+// (wire.Question): a replica may send only the requested part instead of the whole state.
 
 // serveVariable serves an operation, a read or a list of keys. Replicas trust requests that come from a silo, so everything is
 // authorized here.
@@ -143,8 +143,8 @@ func (c *client) read(ctx context.Context, r *protocol.Request, consistency wire
 	return reply
 }
 
-// answerOrState answers the question of a read from a state on this silo, as a remote replica would. Failing that, it encodes the
-// whole state.
+// answerOrState answers a partial read from a state on this silo, as a remote replica would. Failing that, it encodes the whole
+// state.
 func (c *client) answerOrState(r *protocol.Request, state wire.Object) (protocol.Status, []byte) {
 	if l, ok := c.silo.Kinds[r.To.Kind()].Variable().Lattice.(wire.AnsweringLattice); ok && len(r.Body) > 0 {
 		if answer, ok := l.Answer(state, r.Body); ok {

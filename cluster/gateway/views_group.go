@@ -42,12 +42,12 @@ func (g *viewGroups) put(elem string, weight int64) (key string) {
 
 // runGroup makes v follow one group of a view. It returns the reason why it stopped.
 func (v *sharedView) runGroup(ctx context.Context, whole *sharedView, key string) error {
-	defer whole.release(key, v)
+	defer whole.detachGroup(key, v)
 
 	for {
-		// Once the group is registered, changed is nil. The loop then waits only for the end, and the next feed returns the
-		// reason.
-		changed, err := whole.feed(key, v)
+		// Once the group is registered, changed is nil. The loop then waits only for the end, and the next attachGroup returns
+		// the reason.
+		changed, err := whole.attachGroup(key, v)
 		if err != nil {
 			return err
 		}
@@ -61,9 +61,9 @@ func (v *sharedView) runGroup(ctx context.Context, whole *sharedView, key string
 	}
 }
 
-// feed gives a group's sharedView its elements, and registers it for later changes. If the whole view v is not ready, feed only
-// passes on its failure, and returns a channel that is closed when it is time to try again.
-func (v *sharedView) feed(key string, group *sharedView) (retry <-chan struct{}, err error) {
+// attachGroup gives a group's sharedView its elements, and registers it for later changes. If the whole view v is not ready,
+// attachGroup only passes on its failure, and returns a channel that is closed when it is time to try again.
+func (v *sharedView) attachGroup(key string, group *sharedView) (retry <-chan struct{}, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
@@ -99,7 +99,7 @@ func (v *sharedView) feed(key string, group *sharedView) (retry <-chan struct{},
 	return nil, nil
 }
 
-func (v *sharedView) release(key string, group *sharedView) {
+func (v *sharedView) detachGroup(key string, group *sharedView) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.groups != nil && v.groups.followed[key] == group {

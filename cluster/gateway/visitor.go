@@ -315,9 +315,9 @@ func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) e
 		ctx = withConsistency(ctx, wire.Consistency{}) // Rules read with this context.
 	}
 
-	question := wire.QuestionOf(ctx)
-	if question != nil {
-		r.Body, ctx = question.Encode(), wire.WithQuestion(ctx, nil) // The rules must not apply the question to the variables that they read.
+	partialRead := wire.QuestionOf(ctx)
+	if partialRead != nil {
+		r.Body, ctx = partialRead.Encode(), wire.WithQuestion(ctx, nil) // The rules must not apply the partial read to the variables that they read.
 	}
 
 	reply := v.serveWithQuota(ctx, session.ServiceVariables, r, v.serveVariable)
@@ -325,8 +325,8 @@ func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) e
 	case reply.Error != nil:
 		return reply.Error
 	case reply.Status == protocol.Answer:
-		return question.Answered(reply.Body)
-	case reply.Status == protocol.State && question != nil: // The replica could not answer, so the reader searches the state.
+		return partialRead.Answered(reply.Body)
+	case reply.Status == protocol.State && partialRead != nil: // The replica could not answer, so the reader searches the state.
 		state := v.silo.Kinds[id.Kind()].Variable().Lattice.New()
 		if _, err := state.Join(reply.Body); err != nil {
 			return err

@@ -27,9 +27,9 @@ import (
 // A claim ends in one of three ways. Settle stores the answer. Release frees the key, which is safe only if no attempt has had an
 // effect or can still have one. Leave keeps the key without an answer, and lets the next attempt take over.
 //
-// front.Once.Effect describes what a write does if it is executed twice. A write with the effect Settles is simply repeated. A
-// write with the effect Counts runs as a transaction. A write with the effect Spends uses up one replica's rights to decrement a
-// bounded counter, and cannot run as a transaction, so it is never repeated, and its outcome stays unknown.
+// front.Once.Effect describes what a write does if it is executed twice. An idempotent write (front.Settles) is simply repeated.
+// A write that would count twice (front.Counts) runs as a transaction. A write that uses up one replica's rights to decrement a
+// bounded counter (front.Spends) cannot run as a transaction, so it is never repeated, and its outcome stays unknown.
 
 // maxIdempotencyKey bounds an idempotency key, in bytes.
 const maxIdempotencyKey = 255

@@ -43,7 +43,7 @@
 //     errors are as above. That includes a status from OnActivate, because the method has not run.
 //   - Unknown fields in protobuf reach the grain. A message passes inside the silo as base64, so it may have three quarters of
 //     APIConfig.MaxBody. Messages are nested at most 400 deep.
-//   - Other metadata does not reach the grain. The login function of Silo.API sees it as headers.
+//   - Metadata other than the key does not reach the grain. The login function of Silo.API sees it as headers.
 //
 // # Limits
 //

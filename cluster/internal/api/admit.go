@@ -73,7 +73,7 @@ func (c *caller) admit(ctx context.Context, r *front.Request) (release func(), e
 	}
 
 	reserve, release := c.apiSession.Weigh(len(r.Body))
-	if total > smallBody {
+	if total > maxUncountedBody {
 		err = reserve(total)
 	}
 

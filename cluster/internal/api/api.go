@@ -82,7 +82,7 @@ type handler struct {
 	withoutLogin  *gateway.Reception // for requests with a signed URL, and for requests that read a public store
 	table         *transcode.Table
 	grpcTable     func() *transcode.Table // for the requests of package grpcapi
-	shapes        front.Shapes
+	jsonAdapters  front.Shapes
 	served        map[servedName]bool
 	public        map[string]bool // by the kind of a store
 	iterators     sync.Map        // *resumableIterator by iteratorKey
@@ -98,7 +98,9 @@ type servedName struct{ kind, method string }
 func New(authenticate func(*http.Request) (string, error), c Config, s Silo) http.Handler {
 	c.MaxBody, c.Timeout, c.KeepKeys = cmp.Or(c.MaxBody, s.MaxMessage), cmp.Or(c.Timeout, calling.DefaultTimeout), cmp.Or(c.KeepKeys, 24*time.Hour)
 	c.AddressTime = cmp.Or(c.AddressTime, defaultURLLifetime)
-	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[servedName]bool{}, public: map[string]bool{}}
+	h := &handler{
+		Config: c, Silo: s, table: transcode.Of(s.Kinds), jsonAdapters: front.AllShapes(), served: map[servedName]bool{}, public: map[string]bool{},
+	}
 	h.grpcTable = sync.OnceValue(func() *transcode.Table { return transcode.Base64Of(s.Kinds) })
 	h.withoutLogin, _ = gateway.NewReception(knownLogin, s.Host, s.Logger, gateway.Config{}) // These arguments are always valid.
 	h.authenticator, h.configErr = gateway.NewReception(authenticate, s.Host, s.Logger, gateway.Config{

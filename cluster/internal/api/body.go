@@ -69,7 +69,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 	if rt.keyInBody {
 		rt.Key = front.InnerOf(r.Context()).Key
 	}
-	if len(body) > smallBody {
+	if len(body) > maxUncountedBody {
 		c.apiSession.Pace(r.Context(), len(body))
 	}
 
@@ -100,8 +100,8 @@ func (c *countedMemory) read(r io.Reader, b []byte, expected, maxBytes int) ([]b
 				capacity = expected + 1
 			}
 
-			// The first smallBody bytes are free.
-			if extra := capacity - max(cap(b), smallBody); extra > 0 {
+			// The first maxUncountedBody bytes are free.
+			if extra := capacity - max(cap(b), maxUncountedBody); extra > 0 {
 				release, err := c.hold(extra)
 				if err != nil {
 					return b, err

@@ -33,7 +33,7 @@ type caller struct {
 func (h *handler) newCaller(v *gateway.Visitor) *caller {
 	c := &caller{handler: h, apiSession: v}
 	c.data = front.Data{
-		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
+		Engine: v, Table: h.table, Shapes: h.jsonAdapters, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
 		Pace: v.Pace, Admit: c.admit, Sealer: v, Guard: v, KeepsKeys: true,
 	}
 
@@ -88,8 +88,8 @@ func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]b
 }
 
 // kind returns a stream or a saga, if that method of it is served.
-func (c *caller) kind(name string, sort wire.Sort, method string) (*transcode.Kind, error) {
-	k, err := c.data.Kind(name, sort)
+func (c *caller) kind(name string, category wire.Sort, method string) (*transcode.Kind, error) {
+	k, err := c.data.Kind(name, category)
 	if err == nil && !c.served[servedName{name, method}] {
 		err = noMethod(name, method)
 	}
@@ -132,10 +132,10 @@ func (c *caller) encode(t *transcode.Type, json []byte) (wire.Encoded, error) {
 }
 
 // requestContext returns a context with Config.Timeout, and with the idempotency key if there is one. A retry with that key must
-// have the same body and the same part, which identifies the method or the signal.
-func (c *caller) requestContext(ctx context.Context, key, part string, body []byte) (context.Context, context.CancelFunc) {
+// have the same body and the same operation, which identifies the method or the signal.
+func (c *caller) requestContext(ctx context.Context, key, operation string, body []byte) (context.Context, context.CancelFunc) {
 	if key != "" {
-		ctx = front.WithOnce(ctx, front.Once{Key: key, Content: append(wire.AppendText(nil, part), body...)})
+		ctx = front.WithOnce(ctx, front.Once{Key: key, Content: append(wire.AppendText(nil, operation), body...)})
 	}
 
 	limit := &link.TimeLimit{Parent: ctx, At: time.Now().Add(c.Timeout)} // Most calls need no timer of their own.

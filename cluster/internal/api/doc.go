@@ -53,7 +53,7 @@
 //   - A retry gets the first answer, even if that is a method's error. Rules are not asked again. Whitespace and the order of
 //     fields make no difference to what counts as the same request.
 //   - A request with a key continues after its caller has disconnected. A first request that did not run leaves its key free.
-//   - Readonly methods ignore a key, and other iterators refuse it.
+//   - Readonly methods ignore a key, and iterators that are not readonly refuse it.
 //   - An answer of more than 64 KiB is not kept. A retry gets ReplyLost, or a plain error if the request had failed.
 //   - An increment counts once for a Counter, a GCounter and a CounterStore. If the ledger has forgotten the outcome of the first
 //     attempt, the outcome stays unknown, and nothing runs twice.

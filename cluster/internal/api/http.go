@@ -16,9 +16,9 @@ import (
 // caller.stream. An error from any step becomes a problem in JSON. A front.Inner in the context identifies an in-process request
 // from package grpcapi.
 
-// smallBody is the size up to which a body or an answer is not counted against the quotas: the request itself already counts that
-// much.
-const smallBody = 4 << 10
+// maxUncountedBody is the size up to which a body or an answer is not counted against the quotas: the request itself already
+// counts that much.
+const maxUncountedBody = 4 << 10
 
 // ServeHTTP implements http.Handler.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +52,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.recordActivity("HTTP", rt.principal, &rt.Request, p)
 }
 
-// minLegacyKey is the length that distinguishes a generated key from a date with a serial number.
+// minLegacyKey is the minimum length of a key that hasLegacyKey accepts. It excludes an application's own keys of the same pattern,
+// such as a date with a serial number.
 const minLegacyKey = 28
 
 // hasLegacyKey recognizes an idempotency key that release 0.4 of the TypeScript client generated. That client needs the execution
@@ -243,7 +244,7 @@ func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
 }
 
 func (c *caller) answer(w http.ResponseWriter, r *http.Request, rt *route, result []byte) error {
-	if len(result) > smallBody {
+	if len(result) > maxUncountedBody {
 		release, err := c.apiSession.Hold(len(result))
 		if err != nil && rt.isPost {
 			return front.Ran{Err: err}

@@ -47,7 +47,7 @@ var refusals = []struct {
 	{seam.ErrDamaged, front.Class{Name: "FileDamaged", Status: http.StatusInternalServerError}},
 }
 
-// explain is front.Explain at a silo.
+// explain converts an error to a problem. It extends front.Explain with the errors that occur only on silos.
 func explain(err error) *front.Problem {
 	for _, r := range refusals {
 		if errors.Is(err, r.err) {

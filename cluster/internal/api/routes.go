@@ -48,7 +48,7 @@ var errNoRoute = front.Refuse(front.NotFound,
 // noRoute returns an error that explains what is wrong with a path that begins with root.
 func noRoute(root string) error {
 	const slash = ". Write a slash inside a key as %2F"
-	form, known := map[string]string{
+	pattern, known := map[string]string{
 		"grains":    "{kind}/{key}/{Method}" + slash,
 		"variables": "{name}/{key}" + slash,
 		"streams":   "{name}/{key}" + slash,
@@ -61,7 +61,7 @@ func noRoute(root string) error {
 		return errNoRoute
 	}
 
-	return front.Refuse(front.NotFound, "there is no such route. Use /%s/%s", root, form)
+	return front.Refuse(front.NotFound, "there is no such route. Use /%s/%s", root, pattern)
 }
 
 // checkQuery refuses a parameter that would have no effect.

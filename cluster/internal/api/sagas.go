@@ -14,7 +14,7 @@ import (
 )
 
 // This file serves the requests about one run of a saga. It uses the ordinary txn.Run through the API session, with the saga's
-// data as encoded bytes.
+// data as encoded bytes. The round of a signal is the number of the loop iteration that it is meant for (txn.SignalOf.InRound).
 
 // startAndWait is the method of a request that starts a run and then waits for its result.
 const startAndWait = "startAndWait"
@@ -128,12 +128,12 @@ func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode
 		return err
 	}
 
-	part := r.Signal
+	operation := r.Signal
 	if r.Round != 0 {
-		part += fmt.Sprint("/", r.Round)
+		operation += fmt.Sprint("/", r.Round)
 	}
 
-	ctx, cancel := c.requestContext(ctx, r.Once, part, body)
+	ctx, cancel := c.requestContext(ctx, r.Once, operation, body)
 	defer cancel()
 
 	if appCodec != nil {

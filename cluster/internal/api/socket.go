@@ -154,7 +154,7 @@ func (s *socket) keepAlive(conn *front.Conn) {
 }
 
 // awaitIsolation returns true when the silo has lost its lease for a while, so that the client looks for another silo. A client
-// that reconnects may stay, because variables work without a majority. It returns false when ctx ends.
+// that reconnects to this silo keeps its new socket, because variables work without a majority. It returns false when ctx ends.
 func awaitIsolation(ctx context.Context, v *gateway.Visitor) bool {
 	// hadLease means that the silo has held its lease at some time during this socket. Two misses in a row count as isolation.
 	for hadLease, misses := v.Leased(), 0; backoff.Sleep(ctx, leaseCheckInterval); {
@@ -182,7 +182,7 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 		return err
 	}
 
-	message, err := io.ReadAll(io.LimitReader(r, smallBody))
+	message, err := io.ReadAll(io.LimitReader(r, maxUncountedBody))
 	if err != nil {
 		return err
 	}
@@ -192,9 +192,9 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 
 	// A longer message is read under the quota, up to maxBytes. Up to half of readLimit more is discarded before the refusal is
 	// sent, and any remainder after it.
-	if len(message) == smallBody {
+	if len(message) == maxUncountedBody {
 		memory := &countedMemory{hold: v.Hold}
-		maxBytes := smallBody + s.MaxBody + maxEnvelope
+		maxBytes := maxUncountedBody + s.MaxBody + maxEnvelope
 		message, refusal = memory.read(r, slices.Clip(message), -1, maxBytes)
 		memory.release()
 
