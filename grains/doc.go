@@ -48,7 +48,7 @@
 //   - errors.As finds the exported error structs of all packages that declare a grain interface or a saga, up to 16 types of
 //     other packages per error. It also finds a *crdt.NoRights and an *[Invalid]. Other types, such as *fs.PathError, are lost.
 //     Translate them in the method, or in an incoming interceptor.
-//   - Sessions, and errors inside an argument, a result or a state, get no more than without the setting.
+//   - Neither of these applies to callers with a session, or to errors inside an argument, a result or a state.
 //
 // A result that is returned together with an error is dropped, and so is an element that an iterator yields with one.
 // An error that the method did not return is a *[CallError]: see Errors.
@@ -330,9 +330,9 @@
 // activate uses no attempt, and waits for up to three and a half days.
 //
 // Background work also uses no attempt if it returns or wraps the error of a call whose grain has lost its silo, or of
-// a transaction that was aborted or is in doubt after the loss of any silo. The work is retried, and a tick keeps its
-// Due. Starting five minutes after the first such failure, these failures count like any other. If the method's own
-// grain moves meanwhile, the five minutes start again, and a recurring reminder continues with its last due tick.
+// a transaction that was aborted or is in doubt after the loss of any silo. The work is retried, and a tick keeps its due time.
+// Starting five minutes after the first such failure, these failures count like any other. If the method's own grain moves
+// meanwhile, the five minutes start again, and a recurring reminder continues with its last due tick.
 //
 // When its grain moves, a method has a grace period of 30 seconds to return, during which the other grains of its slot
 // still serve calls. Otherwise it restarts on the next silo. A tick that returns an error during the move also restarts
@@ -345,8 +345,8 @@
 // about a second behind other methods. In two cases it waits longer, but after a second it overtakes the backlog:
 //
 //   - If an open transaction has changed the grain's reminders, the request waits for that transaction.
-//   - The request waits for the turn if it is part of a transaction that has a plan (txn.Planned), that also calls the grain's
-//     methods, or that used the grain before the method began.
+//   - The request waits for the turn if it is part of a transaction that declares its grains in advance (txn.Planned), that also
+//     calls the grain's methods, or that used the grain before the method began.
 //
 // Package cluster/reminder documents the limits on memory and on calls in flight.
 //
@@ -365,10 +365,10 @@
 // Indexes reflect the deletion.
 //
 // Each such value has a reminder named "expiry of FIELD". The expiry time is therefore included in backups, and
-// graintest's Advance can reach it. [Reminders] and siloctl get show it as the reminder's At. The tick activates the
-// grain and takes a turn, and the value can be read until then. Interceptors see it as the method ExpireState. It is
-// retried until it succeeds. Code on a silo can keep a value until its next write with [ClearReminder]. Clients can
-// neither call that method, nor set or clear its reminder.
+// graintest's Advance can reach it. [Reminders] and siloctl get show it as the time at which the reminder is due (Schedule.At).
+// The tick activates the grain and takes a turn, and the value can be read until then. Interceptors see it as the method
+// ExpireState. It is retried until it succeeds. Code on a silo can keep a value until its next write with [ClearReminder].
+// Clients can neither call that method, nor set or clear its reminder.
 //
 // When you deploy a change:
 //
@@ -409,9 +409,9 @@
 // an activation early, and [KeepAlive] extends it. A transaction that calls a grain again after that grain has called
 // Deactivate in it is retried. From its third attempt on, the activation lasts until the transaction ends.
 //
-// A grain can move when silos join or leave. One that has only txn.State fields can also follow its transactions
-// (silo.Config.FixedPlacement). Its in-memory state is lost in a move, unless the implementation has the methods of
-// [HandsOver].
+// A grain can move when silos join or leave. One that has only txn.State fields can also move to its ledger's leader, if its
+// transactions run faster there (see silo.Config.FixedPlacement). Its in-memory state is lost in a move, unless the
+// implementation has the methods of [HandsOver].
 //
 // A hook that panics fails only its own grain. A hook that hangs holds up neither the silo nor its shutdown:
 //

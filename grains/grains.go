@@ -39,7 +39,7 @@ type (
 	//   - [wire.Reading.Variable] is the [ID] of the variable that is read.
 	//   - [wire.Reading.Keys] is true if the keys of Variable's kind are listed. The key of Variable is then empty, or the prefix
 	//     of an edge.Range.
-	//   - [wire.Reading.View] names the view that is followed, or the family of variables that is followed as a whole.
+	//   - [wire.Reading.View] names the view, or the whole family of variables, that the reader subscribes to.
 	//
 	// [wire.Reading.String] formats the request for logs.
 	Reading = wire.Reading

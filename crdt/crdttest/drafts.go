@@ -9,8 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// Mutation applies one of its type's mutators to state, using the identity of the minter as and the timestamp now. It returns the
-// mutator's delta or error. When it is called again with an equal state, it must make the same change.
+// Mutation applies one of its type's mutators to state, at the timestamp now. The argument as is the minter, which has the id of
+// the replica and allocates its dots. A Mutation returns the mutator's delta or error. When it is called again with an equal
+// state, it must make the same change.
 type Mutation[L any] func(state L, as *crdt.Minter, now int64) (delta L, err error)
 
 // Drafts checks Effect and Observe of a lattice that is a [crdt.Operation]. It makes each change twice: directly, and as a draft

@@ -137,7 +137,7 @@
 //	an element that one side removed stays    TestElementRemovedOnOneSideLeavesWhatBothMade
 //	in an intersection or a join
 //	a product stores its pairs                TestProductHoldsNoPairs
-//	a difference is taken for stable          TestDifferenceShowsWhatIsWithdrawnLater
+//	a difference is assumed to be monotone    TestDifferenceShowsWhatIsWithdrawnLater
 //	a sum depends on the order of arrival     TestFoldOfFloatsDependsOnTheElementsAlone,
 //	                                            TestFoldsTreeDependsOnItsElementsAlone,
 //	                                            TestSumIsExactAndShowsTheNearestThatFits
@@ -198,7 +198,7 @@ package flow
 // # Terms
 //
 //   - A variable is a replicated CRDT of package crdt, and a family has one for each key. A delta is a change of a variable, as a
-//     small state. A dot names one addition: a replica and its count. A silo is a server process, which hosts operators.
+//     small state. A dot names one addition: a replica and its sequence number. A silo is a server process, which hosts operators.
 //   - A view is the output of an operator. A fold is an operator that reduces each group to one value. A source is a node without
 //     inputs, and its Feed turns the deltas of a variable into batches.
 //   - A frontier has, for each source that a collection depends on, the number of the last batch that it contains. One frontier

@@ -39,7 +39,7 @@ func (p *port) frontierAfter(n int) Frontier {
 	return p.waiting[n-1].To
 }
 
-// NewGate returns a gate with a new operator for the node with that name. Its inputs are empty, at number 0 of every
+// NewGate returns a gate with a new operator for the node with that name. Its inputs are empty, at batch number 0 of every
 // source. A source has one port, its feed, whose frontier is the source itself.
 func (g *Graph) NewGate(name string) (*Gate, error) {
 	op, err := g.New(name)

@@ -37,7 +37,7 @@ func Bind[E any](n Node[E], c crdt.Codec[E], fingerprint uint64) Bound {
 // WithCode returns b with a second fingerprint, which does not depend on the identifiers in the source code. It is meant for
 // generated code.
 //
-// The first fingerprint hashes the source as it is written. It is kept for silos and devices whose generated code lacks the
+// The first fingerprint hashes the source code as it is written. It is kept for silos and devices whose generated code lacks the
 // second fingerprint.
 func (b Bound) WithCode(code uint64) Bound {
 	b.code = code

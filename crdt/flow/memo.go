@@ -14,8 +14,8 @@ type digest [2]uint64
 type digester struct {
 	codec codec
 	buf   []byte
-	// seeds are random, so that an attacker cannot choose elements that collide. They are generated on first use, where a
-	// simulation can replay them.
+	// seeds are random, so that an attacker cannot choose elements that collide. They are generated on first use, so that a
+	// deterministic simulation can reproduce them.
 	seeds [2]maphash.Seed
 }
 

@@ -43,7 +43,7 @@ type Fired struct {
 // ErrUnsettled is the error of Network.AppendState while changes are in flight. Call Run first.
 var ErrUnsettled = errors.New("flow: changes are on their way in the network; let it run before taking its state")
 
-// NewNetwork returns a network of all nodes of g. All collections are empty, at number 0 of every source.
+// NewNetwork returns a network of all nodes of g. All collections are empty, at batch number 0 of every source.
 func (g *Graph) NewNetwork() (*Network, error) {
 	n := &Network{graph: g, named: make(map[string]*netNode)}
 	for _, v := range g.order {
@@ -170,7 +170,7 @@ func (n *Network) Step(i int) ([]Fired, error) {
 }
 
 // Run delivers all changes, and returns which nodes fired since the last Step or Run, in order. Afterwards every
-// node has reached the numbers that were pushed to its sources, and nothing waits.
+// node has reached the batch numbers that were pushed to its sources, and nothing waits.
 //
 // The network breaks if a node refuses its input (an error that wraps a *WeightError or a *BatchError), or if a function of a
 // node panics (Run then panics with a *Panicked). Its contents may then be inconsistent, and every method except Restore returns

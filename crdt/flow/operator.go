@@ -102,7 +102,7 @@ func (o *Operator) Apply(port int, batch []byte) ([]byte, error) {
 	return out, nil
 }
 
-// Replace replaces all earlier inputs, for use after an upstream was reset. inputs[port] holds the batches of that
+// Replace replaces all earlier inputs, for use after an upstream node was reset. inputs[port] holds the batches of that
 // port's snapshot. Replace returns the difference between the new and the old output as one batch (see SplitBatch),
 // or nil if there is none. It costs O(inputs + old output).
 //

@@ -21,10 +21,12 @@ import (
 //     ledger calls the functions for each write, and stores the row twice.
 //   - A row must fit into one message (MaxMessage), together with its rank and three copies of its group's key.
 //   - After a start, or a move of a slot, no state is read again if the ledger has checkpoints.
-//   - After a new or changed query, or a restore, each replica reads all states of the kind once, in the background. Pages wait
-//     until one replica of each ledger has finished. A query has changed if its code has: see package dataflow.
-//   - A reader needs a replica of each ledger on a silo that has the reader's query. With several ledgers, the first or last
-//     silos of a build may lack one, and pages wait. To avoid that, deploy the new query under another name before you read it.
+//   - After a query (a StoreBy with its Filters) is added or changed, or after a restore, each replica reads all states of the
+//     kind once, in the background. Pages wait until one replica of each ledger has finished. A query has changed if its code
+//     has: see package dataflow.
+//   - A reader needs a replica of each ledger on a silo that has the reader's query. With several ledgers, there may be no such
+//     replica while only a few silos run the reader's build, early or late in a rolling upgrade. Pages then wait. To avoid that,
+//     deploy the new query under another name before you read it.
 //   - If a function panics, pages fail with a *dataflow.OperatorError until that state or the function changes.
 //   - If a function is slow or hangs, commits continue, and their states queue up on disk. Pages wait, and siloctl status reports
 //     it.

@@ -9,8 +9,8 @@ import (
 
 // Generated decoders report their lists and maps, but not what they allocate for pointer fields. This file computes an upper
 // bound for those allocations from the Go type (see allocBounds) and from the number of nested protobuf messages in the bytes. A
-// target is the value that a pointer points to. It also gives WeighValue the maximum cost of one byte, so that small values need
-// no dry run.
+// target is the value that a pointer points to. This file also gives WeighValue the maximum cost of one byte, so that small
+// values need no dry run.
 
 // Pointers counts the memory that the pointers of the T encoded in b may point to. Generated code allocates that memory without
 // reporting it. Lists and maps in the value report their own allocations, including those for the pointers in their elements.

@@ -38,18 +38,18 @@
 //
 // Two inputs of a run are not read at one moment, so a run may see part of a transaction. A later run sees the rest.
 //
-// A silo follows (keeps an up-to-date copy of) only the variables of the keys for which it runs a process. If a process reads a
-// key other than its own, the silo follows that whole family.
+// A silo subscribes to (keeps an up-to-date copy of) only the variables of the keys for which it runs a process. If a process
+// reads a key other than its own, the silo subscribes to that whole family.
 //
 // # Partitions
 //
 // A reader that is cut off from an operator keeps its last copy. If all sources of the view are variable.Everywhere or
-// indexes, the reader follows the writes of its own side after about four seconds. A silo computes the view itself, and
+// indexes, the reader sees the writes of its own side after about four seconds. A silo computes the view itself, and
 // a client uses any silo that it reaches. Pages always wait for their operator.
 //
-// After the partition, the view follows its usual operator again, starting at a moment when both operators have the same inputs.
-// So a Watch sees nothing twice. Under constant writes that can take a long time. A write that had reached the view but not the
-// reader's side is missing until the partition ends, and Change.Reset marks that.
+// After the partition, the view is updated by its usual operator again, starting at a moment when both operators have the same
+// inputs. So a Watch sees nothing twice. Under constant writes that can take a long time. A write that had reached the view but
+// not the reader's side is missing until the partition ends, and Change.Reset marks that.
 //
 // A source starts with all the data that the running silos have. If all replicas of some variables may be down, its views lack
 // those variables, and readers see the rest. For a process, reading such a view or listing such a family is an error, so its
@@ -59,12 +59,12 @@
 //
 // # Upgrades
 //
-// An operator is identified by its name and its code. The code is a hash of its functions and all that they call, the
-// types of its elements, and everything upstream. Renaming does not change it if fields keep their numbers, unless a
-// function can see the names: see the section Graphs of command grainc. A new field in a variable's elements changes
-// all views of that variable.
+// An operator is identified by its name and the fingerprint of its code, which is a hash of its functions and all that they call,
+// the types of its elements, and everything upstream. Renaming does not change the fingerprint if fields keep their numbers,
+// unless a function can see the names: see the section Graphs of command grainc. A new field in a variable's elements changes all
+// views of that variable.
 //
-// During a rolling upgrade, each reader follows the views of its own build, wherever it is connected. Operators that
+// During a rolling upgrade, each reader subscribes to the views of its own build, wherever it is connected. Operators that
 // are identical in both builds run once. The others run once for each build, on silos that have it, and end about ten
 // seconds after their last reader. A process, and a Bind, reads the views of its silo's build.
 //
@@ -80,8 +80,8 @@
 //
 //   - A save costs two more writes of the ledger, and fails if either does. The provider may still have stored the value. A
 //     stored page costs one more request to ledger 0.
-//   - If a save fails or its silo dies, the row stays as it was. About a second after the grain has a silo and a free turn, the
-//     row shows what the provider has.
+//   - If a save fails or its silo dies, the row stays as it was. About a second after the grain has a silo and is free to run a
+//     turn, the row shows what the provider has.
 //   - The silos read all values of the provider once. They do so again after a restore of the cluster, and when they notice that
 //     the provider has reverted to an earlier state. Meanwhile pages wait, and views are not updated.
 //   - Reading a value needs a turn of its grain. If a grain hangs or cannot be loaded, the index continues without it after two

@@ -14,9 +14,9 @@ import (
 
 // Group is the entries of a view that have one key. Its methods may be called from any goroutine.
 //
-// A device, and a client with a session (a connection through Silo.Edges or Silo.API), follow only the group, so they need only
-// permission for the group. A device stores its copy, and reads it offline. Silos, and clients at the silos' port, follow the
-// whole view for All and Watch.
+// A device, and a client with a session (a connection through Silo.Edges or Silo.API), subscribe only to the group, so they need
+// only permission for the group. A device stores its copy, and reads it offline. Silos, and clients at the silos' port, subscribe
+// to the whole view for All and Watch.
 type Group[K comparable, E any] struct {
 	engine wire.Engine
 	spec   *flow.Spec
@@ -43,8 +43,8 @@ func (g *Group[K, E]) ID() wire.ID {
 // Local is [View.Local] for the group.
 func (g *Group[K, E]) Local() bool { return isLocal(g.engine) }
 
-// view returns a view that contains the group, and the context to read it with. With that context, a node with a session follows
-// only the group. Other nodes return the whole view, so callers must filter by the key.
+// view returns a view that contains the group, and the context to read it with. With that context, a node with a session
+// subscribes only to the group. Other nodes return the whole view, so callers must filter by the key.
 func (g *Group[K, E]) view(ctx context.Context) (context.Context, *View[flow.Entry[K, E]]) {
 	_, requireComplete := g.engine.(completeReader)
 	return wire.WithGroup(ctx, g.ID().Kind()), &View[flow.Entry[K, E]]{g.engine, g.spec.Name, requireComplete}

@@ -10,9 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An invariant is a process for each key of a family. Each run reads the variable's amount and the threshold, and compares
-// them with the key's stored record (crossings). A new threshold crossing is saved as pending, then the action runs, and then the
-// record is saved as done. A silo that takes the key over finds a pending crossing, and runs its action again.
+// An invariant is a process for each key of a family. Each run reads the variable's amount (a number that only grows: see
+// variable.Growing) and the threshold, and compares them with the key's stored record (crossings). A new threshold crossing is
+// saved as pending, then the action runs, and then the record is saved as done. A silo that takes the key over finds a pending
+// crossing, and runs its action again.
 
 // Limit lists the types that can be the threshold of an invariant: a constant, one register for all keys, or a register for each
 // key. The threshold of a register that was never set is never reached.
@@ -57,7 +58,7 @@ func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, family
 			return err
 		}
 		fenced := t.engine.(wire.Fenced)
-		return enforce(ctx, fenced, amount, limitOf(threshold, t, k), func(c Crossing) error {
+		return enforce(ctx, fenced, amount, thresholdReader(threshold, t, k), func(c Crossing) error {
 			c.ID = fmt.Sprintf("%s/%s/%d", escape(name), escape(t.key), c.Number) + c.ID
 			actionCtx := wire.WithWork(wire.WithCause(ctx, 0), wire.Work{Crossing: wire.Crossing(c)})
 
@@ -68,27 +69,29 @@ func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, family
 	return r
 }
 
-// limit is the result of reading a threshold.
-type limit struct {
+// thresholdReading is the result of reading a threshold.
+type thresholdReading struct {
 	isSet   bool
 	deleted bool // the register is deleted, so a crossing may be pending although the threshold is not set
 	value   uint64
 	written int64 // the timestamp of its register, or 0 for a constant
 }
 
-// limitOf returns a function that reads the threshold of a key.
-func limitOf[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.Context) (limit, error) {
+// thresholdReader returns a function that reads the threshold of a key.
+func thresholdReader[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.Context) (thresholdReading, error) {
 	var register *variable.RegisterHandle[uint64]
 	switch l := any(threshold).(type) {
 	case variable.Threshold:
-		return func(context.Context) (limit, error) { return limit{isSet: true, value: uint64(l)}, nil }
+		return func(context.Context) (thresholdReading, error) {
+			return thresholdReading{isSet: true, value: uint64(l)}, nil
+		}
 	case variable.Var[*variable.RegisterHandle[uint64]]:
 		register = l.On(t)
 	case variable.Family[K, *variable.RegisterHandle[uint64]]:
 		register = l.At(t, k)
 	}
 
-	return func(ctx context.Context) (l limit, err error) {
+	return func(ctx context.Context) (l thresholdReading, err error) {
 		err = register.Read(ctx, func(r *crdt.Register[uint64]) {
 			l.value, l.isSet = r.Get()
 			l.written = r.Timestamp()
@@ -105,8 +108,10 @@ func limitOf[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.C
 // enforce runs the action of a pending crossing. Then it records and runs the next crossing, if one is due. A crossing is pending
 // until its action has succeeded. The ID that act receives is only crossings.suffix: act prepends the name, the key and the
 // number.
-func enforce(ctx context.Context, fenced wire.Fenced, amount uint64, readLimit func(context.Context) (limit, error), act func(Crossing) error) error {
-	threshold, err := readLimit(ctx)
+func enforce(ctx context.Context, fenced wire.Fenced, amount uint64,
+	readThreshold func(context.Context) (thresholdReading, error), act func(Crossing) error,
+) error {
+	threshold, err := readThreshold(ctx)
 	if err != nil || !threshold.isSet && !threshold.deleted {
 		return err
 	}
@@ -133,8 +138,8 @@ func enforce(ctx context.Context, fenced wire.Fenced, amount uint64, readLimit f
 		}
 
 		// The record is about to change. This silo's copy of the threshold may be stale, so read it from a majority first.
-		var confirmed limit
-		confirmed, err = readLimit(variable.WithLevel(ctx, variable.Majority))
+		var confirmed thresholdReading
+		confirmed, err = readThreshold(variable.WithLevel(ctx, variable.Majority))
 		if err != nil {
 			break
 		}
@@ -162,7 +167,7 @@ type crossings struct {
 	number    uint64 `pb:"1"` // the number of the last crossing
 	amount    uint64 `pb:"2"`
 	threshold uint64 `pb:"3"`
-	written   int64  `pb:"4,zigzag"` // the timestamp of the threshold: see limit.written
+	written   int64  `pb:"4,zigzag"` // the timestamp of the threshold: see thresholdReading.written
 	pending   bool   `pb:"5"`        // its action has not succeeded yet
 	reached   bool   `pb:"6"`        // no threshold since the last crossing has been above the amount
 	// suffix is the end of the ID of the last crossing. It is needed because a cluster that has reverted to an earlier state may
@@ -175,7 +180,7 @@ type crossings struct {
 //   - A threshold that is older than the recorded one is ignored.
 //   - A new crossing is recorded if it is the first, follows a time below the threshold, or reaches a higher threshold.
 //   - If the threshold has risen above the amount, the variable may cross again.
-func (r crossings) updated(amount uint64, l limit) crossings {
+func (r crossings) updated(amount uint64, l thresholdReading) crossings {
 	amount = max(amount, r.amount)
 	switch {
 	case l.written != 0 && l.written < r.written:

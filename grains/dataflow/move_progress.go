@@ -14,8 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the stored progress of a move (move.go), which ensures that each change is transferred once. The record is a set
-// from package record. It contains the deltas of the old variable that were transferred, and one head entry, which identifies
+// This file has the stored progress of a migration (move.go), which ensures that each change is transferred once. The record is a
+// set from package record. It contains the deltas of the old variable that were transferred, and one head entry, which identifies
 // the last step. The join of the deltas is a state that only grows. So reading a stale replica undoes nothing, and a change that
 // was transferred never looks new again. A list of the transferred elements would not be enough, because it cannot distinguish a
 // removal from a stale replica.
@@ -23,7 +23,7 @@ import (
 // A step adds one delta, in a transaction that also makes the step's writes to the new variable. Writes with fixed timestamps,
 // which keep the time of the old variable's write, are made after the transaction instead, and are repeated until a second
 // transaction has recorded them as done. Each transaction replaces the head, and fails if the head is not the one that this silo
-// knows. So two silos that both run the move cannot perform the same step twice.
+// knows. So two silos that both run the migration cannot perform the same step twice.
 //
 // The embedded variable.Carrier holds the join of the deltas (Copy). Its Load joins a delta whose writes were already made. Its
 // Take joins a new delta, and returns the function that writes to the new variable. Timed reports whether those writes have fixed
@@ -60,15 +60,16 @@ type progress struct {
 	compactThreshold int      // compact does nothing until deltaBytes exceeds this
 }
 
-// recordName takes the place of a process's name in the keys of records. So a move that is renamed does not start from scratch.
-func (m *move) recordName() string { return fmt.Sprintf("move %q %q", m.source, m.dest) }
+// recordName takes the place of a process's name in the keys of records. So a migration that is renamed does not start from
+// scratch.
+func (m *migration) recordName() string { return fmt.Sprintf("move %q %q", m.source, m.dest) }
 
 func formatEntry(tag string, step int64, delta []byte) string {
 	return fmt.Sprintf("%s%0*x%s", tag, record.RunLength, step, delta)
 }
 
 // load reads the record of a key, with all steps that were committed.
-func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress, err error) {
+func (m *migration) load(ctx context.Context, e wire.Engine, key string) (_ *progress, err error) {
 	p := &progress{
 		engine:           e,
 		source:           wire.NewID(m.source, key),
@@ -134,8 +135,8 @@ func (p *progress) trackDelta(entry string) {
 	p.deltaBytes = p.deltaBytes + len(entry) + entryOverhead
 }
 
-// readMissing reads the old variable, and returns the parts that p.Copy may lack, in chunks. The result is nil if the read shows
-// no state.
+// readMissing reads the old variable, and returns the parts that p.Copy may lack, in chunks. The result is nil if the read
+// returns no state.
 func (p *progress) readMissing(ctx context.Context, e wire.Engine) (chunks iter.Seq[[]byte], err error) {
 	var chunksErr error
 	err = e.Read(ctx, p.source, func(state wire.Object) { chunks, chunksErr = state.Pieces(p.Copy.FineDigest(), p.stepBytes) })
@@ -221,7 +222,7 @@ func (p *progress) commit(ctx context.Context, tag string, add, remove []string,
 	}
 
 	err := txn.Atomic(ctx, wire.NewCaller(p.engine), func(ctx context.Context) error {
-		// Under Validate the ledger checks this read at the commit, so the head cannot change in between.
+		// With txn.Validate, the ledger checks this read at the commit, so the head cannot change in between.
 		if err := p.checkHead(txn.Validate(ctx)); err != nil {
 			return err
 		}

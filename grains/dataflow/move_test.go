@@ -91,7 +91,7 @@ func TestAMoveThroughARollingUpgrade(t *testing.T) {
 		require.NoError(t, old.Hold(ctx, Words.On(old), Labels.On(old)))
 		old.Disconnect()
 
-		// A new device writes before the move does, and pushes that write afterwards.
+		// A new device writes before the migration does, and pushes that write afterwards.
 		time.Sleep(time.Second)
 		early := c.DeviceWith("ada", edge.Config{Grains: newKinds()})
 		early.Disconnect()
@@ -146,7 +146,7 @@ func TestAMoveThroughARollingUpgrade(t *testing.T) {
 	})
 }
 
-// The silo that runs the move loses the answers of the others in the middle of it, and then dies.
+// The silo that runs the migration loses the answers of the others in the middle of it, and then dies.
 func TestAMoveGoesOnWhereItsSiloDied(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		const n = 3000
@@ -197,7 +197,7 @@ func TestAMoveGoesOnWhereItsSiloDied(t *testing.T) {
 	})
 }
 
-// Two silos run a move at once while its key changes hands. Two moves of one pair do the same all the time.
+// Two silos run a migration at once while its key changes hands. Two migrations of one pair do the same all the time.
 func TestTwoRunsOfAMoveCountOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		twin := dataflow.MoveEach("twin", Euros, Cents, func(_ string, n int64) int64 { return 100 * n })

@@ -47,7 +47,7 @@ func (g *Group[K, E]) Page(ctx context.Context, after string, size int) (page Pa
 
 	from := flow.Entry[K, E]{Key: g.key}
 	if after != "" {
-		from, err = decodeNext(codec, after)
+		from, err = decodeCursor(codec, after)
 		if err != nil || from.Key != g.key {
 			return page, fmt.Errorf("view %s: %.40q is not the Next of a page of this group: start again with the first page", name, after)
 		}
@@ -68,18 +68,18 @@ func (g *Group[K, E]) Page(ctx context.Context, after string, size int) (page Pa
 
 		page.Items[i] = e.Value
 		if q.More && i == len(q.Entries)-1 {
-			page.Next = nextPrefix + base64.RawURLEncoding.EncodeToString(b)
+			page.Next = cursorPrefix + base64.RawURLEncoding.EncodeToString(b)
 		}
 	}
 
 	return page, nil
 }
 
-// nextPrefix begins every Next, because an entry's encoding may be empty.
-const nextPrefix = "a"
+// cursorPrefix begins every cursor (Page.Next), because an entry's encoding may be empty.
+const cursorPrefix = "a"
 
-func decodeNext[E any](codec wire.Codec[E], next string) (e E, err error) {
-	b, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(next, nextPrefix))
+func decodeCursor[E any](codec wire.Codec[E], next string) (e E, err error) {
+	b, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(next, cursorPrefix))
 	if err != nil {
 		return e, err
 	}

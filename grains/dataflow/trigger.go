@@ -33,7 +33,7 @@ import (
 //
 // Nothing polls. After an action has succeeded, the ledger records the hash of the variable's state. That takes one entry each
 // time, and one record for each key, which is kept permanently. A silo compares the two hashes when the variable changes, and
-// when it takes over the key. So it misses no change after a silo's death, a move or a restore.
+// when it takes over the key. So it misses no change after a silo's death, a move of the key to another silo, or a restore.
 func TriggerEach[K comparable, H any](name string, family variable.Family[K, H], action func(ctx context.Context, c grains.Caller, k K) error) Rule {
 	r := ForEach(name, family, func(ctx context.Context, t *Turn, k K) error {
 		return trigger(ctx, t, wire.NewID(family.Name, t.key), func(c grains.Caller) error { return action(wire.WithCause(ctx, 0), c, k) })

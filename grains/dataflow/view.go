@@ -14,8 +14,8 @@ import (
 
 // OperatorError is the error of reading a view whose operator has stopped because one of its functions panicked, or of reading a
 // view that is computed from such a view. Its fields are:
-//   - [wire.OperatorError.Operator] is the name of the node whose function panicked.
-//   - [wire.OperatorError.Place] is the file:line of the node's declaration.
+//   - [wire.OperatorError.Operator] is the name of the graph node whose function panicked.
+//   - [wire.OperatorError.Place] is the file:line of that node's declaration.
 //   - [wire.OperatorError.Element] is the element on which the function panicked, as text.
 //   - [wire.OperatorError.Panic] is the panic value, as text.
 //
@@ -38,10 +38,10 @@ var ErrReset = wire.ErrReset
 // source that has numbered the updates, and [wire.Frontier.Number] is the number of the last update.
 type Frontier = wire.Frontier
 
-// View is the output of an operator. Its methods may be called from any goroutine. The first call on a node waits until
-// the node has a copy of the output, or until ctx ends. After that, reads are local. Each node with a copy is one more
-// reader for the operator. Methods fail if ctx ends, if this node was not given the operator (grains.ErrNoSuchKind), if no
-// silo has this build of it (*[BuildError]), or if a function of the operator has panicked (*[OperatorError]).
+// View is the output of an operator. Its methods may be called from any goroutine. The first call on a node (a silo, a client or
+// a device) waits until the node has a copy of the output, or until ctx ends. After that, reads are local. Each node with a copy
+// is one more reader for the operator. Methods fail if ctx ends, if this node was not given the operator (grains.ErrNoSuchKind),
+// if no silo has this build of it (*[BuildError]), or if a function of the operator has panicked (*[OperatorError]).
 type View[E any] struct {
 	engine          wire.Engine
 	name            string
@@ -201,26 +201,26 @@ func (v *View[E]) use(ctx context.Context, use func(viewCopy)) error {
 // useCopy calls use with the copy of a view. If requireComplete is true, it fails while variables of the view's sources are
 // unreachable.
 func useCopy(ctx context.Context, engine wire.Engine, name string, requireComplete bool, use func(viewCopy)) error {
-	followed, err := engine.Follow(ctx, name)
+	replica, err := engine.Follow(ctx, name)
 	if err != nil {
 		return err
 	}
 
 	typed := func(m any) { use(m.(viewCopy)) }
-	stamped, isStamped := followed.(wire.Stamped)
-	checked, isChecked := followed.(completeCopy)
+	sessionReplica, supportsSessions := replica.(wire.Stamped)
+	completeReplica, checksCompleteness := replica.(completeCopy)
 	switch s := wire.ConsistencyOf(ctx).Session; {
-	case isStamped && s != nil:
+	case supportsSessions && s != nil:
 		// A read with a session token must not show an older state than the token has recorded. UseIn checks that. If the view
 		// must also be complete, that is checked afterwards.
-		err = stamped.UseIn(ctx, s, typed)
-		if err == nil && isChecked && requireComplete {
-			err = checked.UseWhole(func(any) {})
+		err = sessionReplica.UseIn(ctx, s, typed)
+		if err == nil && checksCompleteness && requireComplete {
+			err = completeReplica.UseWhole(func(any) {})
 		}
-	case isChecked && requireComplete:
-		err = checked.UseWhole(typed)
+	case checksCompleteness && requireComplete:
+		err = completeReplica.UseWhole(typed)
 	default:
-		followed.Use(typed)
+		replica.Use(typed)
 	}
 
 	return err
