@@ -102,7 +102,8 @@ func Read(fsys FS, path string, limit int64) ([]byte, error) {
 	return data, err
 }
 
-// checksumPrefix begins the last line of the output of WithSum. JSON decoders have read the value before they reach it.
+// checksumPrefix begins the last line of the output of WithSum. That line follows the data, so a JSON decoder finishes reading a
+// value before it reaches the checksum.
 const checksumPrefix = "sum "
 
 // WithSum appends a checksum, on a line of its own, to data that ends with a newline.

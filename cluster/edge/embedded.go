@@ -78,7 +78,7 @@ func (e *engine) Pull(id wire.ID, position *wire.Tail) (state []byte, err error)
 // that has shown a value read from a silo calls it before switching to the node's copy, so that it never shows an older value.
 //
 // It reads the replicas' state once. After each change of the copy, it keeps only the part of that state that the copy still
-// lacks, until nothing is left. The first call of tail does not wait, because position is zero.
+// lacks, until nothing is left. The first call of awaitChange does not wait, because position is zero.
 func (e *engine) Overtake(ctx context.Context, id wire.ID) error {
 	missing, err := e.readFromReplicas(ctx, id)
 	if err != nil {
@@ -87,7 +87,7 @@ func (e *engine) Overtake(ctx context.Context, id wire.ID) error {
 
 	var position wire.Tail
 	for len(missing) > 0 {
-		if err := (*Node)(e).tail(ctx, id, &position, (*Node)(e).whenHeld, func(wire.Object) {}); err != nil {
+		if err := (*Node)(e).awaitChange(ctx, id, &position, (*Node)(e).whenHeld, func(wire.Object) {}); err != nil {
 			return wrapErr(id, err)
 		}
 

@@ -64,7 +64,7 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 			return err
 		}))
 	case consistency.Tail != nil: // the read is one step of a watch
-		return wrapErr(id, n.tail(ctx, id, consistency.Tail, n.whenHeld, use))
+		return wrapErr(id, n.awaitChange(ctx, id, consistency.Tail, n.whenHeld, use))
 	case n.groupOf(ctx) != nil:
 		return wrapErr(id, n.groupOf(ctx).read(ctx, id, use))
 	case needsReplicas(consistency) || wire.BlockOf(ctx) != nil:
@@ -88,7 +88,7 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 // changes even while they have no reader, so they must not fetch a variable that the application has just released.
 func (n *Node) readForCopy(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	if position := wire.ConsistencyOf(ctx).Tail; position != nil && !position.Now {
-		return wrapErr(id, n.tail(ctx, id, position, n.ifHeld, use))
+		return wrapErr(id, n.awaitChange(ctx, id, position, n.ifHeld, use))
 	}
 	return (*engine)(n).Read(ctx, id, use)
 }
@@ -115,9 +115,9 @@ func (e *engine) siloAfterFlush(ctx context.Context, id wire.ID) (wire.Engine, e
 	return silo, nil
 }
 
-// tail is one step of a watch. It waits until the variable has changed since position, and advances position. It either calls use
-// with the whole state, or leaves the deltas in position.Novelties. access is whenHeld or ifHeld.
-func (n *Node) tail(ctx context.Context, id wire.ID, position *wire.Tail,
+// awaitChange is one step of a watch. It waits until the variable has changed since position, and advances position. It either
+// calls use with the whole state, or leaves the deltas in position.Novelties. access is whenHeld or ifHeld.
+func (n *Node) awaitChange(ctx context.Context, id wire.ID, position *wire.Tail,
 	access func(context.Context, wire.ID, func() error) error, use func(wire.Object)) error {
 	defer n.keepWhileAwaited(id)()
 

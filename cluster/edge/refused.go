@@ -132,7 +132,7 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 	}
 
 	var stored <-chan error
-	remake := func() error {
+	redoChange := func() error {
 		records, err := n.machine.Remake(r.change)
 		n.applyEffects()
 		if len(records) > 0 {
@@ -142,18 +142,18 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 		return err
 	}
 
-	err := n.whenHeld(ctx, r.Variable, remake)
+	err := n.whenHeld(ctx, r.Variable, redoChange)
 	if r.Group != 0 && needsFetch(err) { // the missing copy may be that of another variable of the group
 		for _, other := range n.Refused() {
 			if other.Group == r.Group && needsFetch(err) && !errors.Is(err, ErrOffline) {
-				err = n.whenHeld(ctx, other.Variable, remake)
+				err = n.whenHeld(ctx, other.Variable, redoChange)
 			}
 		}
 	}
 
 	// The silos may refuse to send a copy of a map to a user who is still allowed to set its records. So retry without fetching.
 	if errors.Is(err, wire.ErrDenied) {
-		err = n.ifHeld(ctx, r.Variable, remake)
+		err = n.ifHeld(ctx, r.Variable, redoChange)
 	}
 
 	if stored != nil {

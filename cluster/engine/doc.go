@@ -11,7 +11,7 @@
 // # Terms
 //
 //   - A branch (link.Branch) is the attempt of a transaction that a context belongs to.
-//   - A check is a read of a variable that is validated when the transaction commits.
+//   - A validated read (commit.Check) is a read of a variable that must still be current when the transaction commits.
 //   - A copy is the state of a variable that a read-only transaction keeps at its coordinator; see link.Copies. The shared copies
 //     of the Door are unrelated: they are the decoded states that queries share (package copies).
 //   - A position is the index of an entry in the ledger.

@@ -19,8 +19,8 @@ import (
 
 // This file defines the Engine, and its entry point, the Door. Both run on the goroutine of the application's code. Outside a
 // transaction, the Engine forwards a read or a change of a variable directly. Inside a transaction, a change becomes an operation
-// of the transaction's link.Branch, and a read sees the transaction's earlier changes. checks.go handles validated reads,
-// latest.go the reads that must include all earlier commits, and keys.go the keys of a family.
+// of the transaction's link.Branch, and a read sees the transaction's earlier changes. transaction_reads.go handles validated
+// reads, latest.go the reads that must include all earlier commits, and keys.go the keys of a family.
 
 // Variables is the component of a silo or a client that serves variables. On a silo, it is the host of the replicas.
 type Variables interface {
@@ -110,17 +110,17 @@ func (e *Engine) call(ctx context.Context, target wire.ID, c wire.Invocation) er
 	}
 
 	retry := !callID.IsZero()
-	earlier := calling.Known
+	earlier := calling.Known // an earlier attempt may have run, and the application knows that
 	if !retry {
 		callID = e.Blocks.NextCall(ctx)
 		earlier = calling.None
 	}
 
 	err = e.Route(calling.WithID(ctx, traits, callID), target, c, callID, retry)
-	if part, ok := err.(*grainhost.PartError); ok {
-		e.retries.PartFailed(part.Err)
-		earlier.Settle(e.Blocks, callID, part.Err)
-		return part.Err
+	if innerCallErr, ok := err.(*grainhost.PartError); ok { // a grain's method has made this call, as a part of its own call
+		e.retries.PartFailed(innerCallErr.Err)
+		earlier.Settle(e.Blocks, callID, innerCallErr.Err)
+		return innerCallErr.Err
 	}
 
 	err = earlier.Judge(err, target, c, callID)
@@ -163,21 +163,21 @@ func (e *Engine) Prepare(ctx context.Context, variable wire.ID, op []byte) (comm
 // Read implements wire.Engine. A transaction sees its own changes.
 func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 	branch := link.BranchOf(wire.BlockOf(ctx))
-	checked, err := isChecked(ctx, branch)
-	if checked && !wire.ConsistencyOf(ctx).Validated { // the replica must also know that the read is validated
+	validate, err := needsValidation(ctx, branch)
+	if validate && !wire.ConsistencyOf(ctx).Validated { // the replica must also know that the read is validated
 		ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
 	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("variable %v: %w", variable, err)
-	case branch == nil || !e.Blocks.Late():
+	case branch == nil || !e.Blocks.Late(): // Late reports whether all silos can make a transaction observe the earlier ones
 		return e.Variables.Read(ctx, variable, use)
 	case branch.Copies != nil && wire.ConsistencyOf(ctx).Tail == nil:
 		return e.readCopy(ctx, branch, variable, use)
 	}
 
 	var position uint64
-	if !checked && e.needsLatest(ctx, variable) { // A checked read that misses a commit fails its check.
+	if !validate && e.needsLatest(ctx, variable) { // A validated read that misses a commit fails validation.
 		position, err = e.readLatest(ctx, branch, variable, use)
 	} else {
 		position, err = e.readWithChanges(ctx, e.Variables.ReadAt, branch, variable, branch.After, use)
@@ -187,7 +187,7 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	}
 
 	branch.Read(variable, position)
-	if checked {
+	if validate {
 		branch.Check(commit.Check{Variable: variable, At: position})
 	}
 	return nil
@@ -236,7 +236,7 @@ func (e *Engine) readAndApply(ctx context.Context, read readFunc, variable wire.
 	return position, err
 }
 
-// Follow implements wire.Engine. It returns this node's up-to-date copy of an operator's output.
+// Follow implements wire.Engine. It returns an up-to-date local copy of the view whose name is node.
 func (e *Engine) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	return e.Flows.Follow(ctx, node)
 }
@@ -273,7 +273,7 @@ type Door struct {
 	// starts another incarnation.
 	copies     *copies.Set
 	copiesOnce sync.Once
-	// Barrier makes the Door refuse everything but calls while the barrier is closed. On a client, the router refuses the calls.
+	// While the Barrier is closed, the Door refuses all requests except calls of grains. A client's router refuses those instead.
 	wire.Barrier
 }
 
@@ -369,7 +369,7 @@ func (d *Door) Keys(ctx context.Context, family string) ([]string, error) {
 	return e.Keys(ctx, family)
 }
 
-// Follow implements wire.Engine. It returns this node's up-to-date copy of an operator's output.
+// Follow implements wire.Engine. It returns an up-to-date local copy of the view whose name is node.
 func (d *Door) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	e, err := d.enter()
 	if err != nil {

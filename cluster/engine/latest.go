@@ -12,7 +12,7 @@ import (
 // such a read must include all earlier commits, or the write could be overridden by one of those commits. The engine recognizes
 // the read by its wire.Question (see wire.QuestionOf), so WebSocket clients and devices need not mark it.
 
-// latestLattice is a wire.Lattice that has such writes.
+// latestLattice is a wire.Lattice some of whose writes begin with a read that must include all earlier commits.
 type latestLattice interface {
 	NeedsLatest(partialRead []byte) bool
 }

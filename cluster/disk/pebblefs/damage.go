@@ -22,13 +22,13 @@ func Explain(err error) error {
 
 // Line formats a diagnostic message of pebble, and passes each error among args through [Explain].
 func Line(format string, args []any) string {
-	shown := make([]any, len(args))
+	explained := make([]any, len(args))
 	for i, arg := range args {
 		if err, ok := arg.(error); ok {
 			arg = Explain(err)
 		}
-		shown[i] = arg
+		explained[i] = arg
 	}
 
-	return fmt.Sprintf(format, shown...)
+	return fmt.Sprintf(format, explained...)
 }

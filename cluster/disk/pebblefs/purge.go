@@ -24,8 +24,8 @@ import (
 // ErrInUse means that a purge has timed out waiting for readers of the old data.
 var ErrInUse = errors.New("a backup or a long scan still reads the old states")
 
-// A purge waits for readers of old tables for at most purgeRounds rounds.
-const purgeRounds, purgeDelay = 100, 300 * time.Millisecond
+// A purge checks at most purgeAttempts times whether the readers of old tables have finished.
+const purgeAttempts, purgeDelay = 100, 300 * time.Millisecond
 
 // Purge removes deleted records from the files of a database. The database needs a small MaxManifestFileSize, and must have no range keys.
 type Purge struct {
@@ -75,10 +75,10 @@ func (p Purge) Run(ctx context.Context) error {
 	return cmp.Or(p.Err(), Explain(err))
 }
 
-// repeat calls step until it reports that it is done, for at most purgeRounds rounds.
+// repeat calls step until it reports that it is done, at most purgeAttempts times.
 func (p Purge) repeat(ctx context.Context, step func() (done bool, err error)) error {
-	for round := range purgeRounds {
-		if round > 1 && !backoff.Sleep(ctx, purgeDelay) {
+	for attempt := range purgeAttempts {
+		if attempt > 1 && !backoff.Sleep(ctx, purgeDelay) {
 			return context.Cause(ctx)
 		}
 		if done, err := step(); done || cmp.Or(err, p.Err()) != nil {

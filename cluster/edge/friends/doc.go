@@ -24,9 +24,9 @@
 // two fetches of the list, a device waits a quarter of a second per entry.
 //
 // A restored cluster signs with a different key, so its devices cannot be friends with those of the old cluster. After silos
-// start from old copies of their directories, devices and silos ignore anything that depends on the time since those copies were
-// taken. Each device resubmits its own changes, including those that a friend had pushed. It keeps what it shares, and gets new
-// grants.
+// start from old copies of their directories, devices and silos ignore anything that depends on what happened after those copies
+// were taken. Each device resubmits its own changes, including those that a friend had pushed. It keeps what it shares, and gets
+// new grants.
 //
 // # What a dishonest friend can do
 //
@@ -51,10 +51,10 @@
 //
 // A friend can disclose to others whatever it is allowed to read. Any user of the cluster who connects to a device
 // learns its principal, how many things it shares, and whether two devices share the same. A group carries hashes of
-// the names of its author's other variables with pending changes, and the lengths of those that are shared. A signed
-// state has hashes of the names and families of the variables that groups have changed with it. The list of revocations
-// has hashes too. Somebody who guesses a name can confirm it with these hashes. The device's key is in its database,
-// which is not encrypted.
+// the names of its author's other variables with pending changes, and the lengths of those names if the variables are
+// shared. A signed state has hashes of the names and families of the variables that groups have changed with it. The
+// list of revocations has hashes too. Somebody who guesses a name can confirm it with these hashes. The device's key is
+// in its database, which is not encrypted.
 //
 // # Order
 //

@@ -37,7 +37,8 @@ package store
 // the epoch record in one transaction. So after a crash, either the old entries are still valid, or the database has their
 // records. New entries overwrite the old ones only after that transaction is on the disk.
 //
-// These fields of indexed show when a journal entry would not be valid after a crash. Each write is then a checkpoint:
+// The type indexed is the browser's store. The following fields show when a journal entry would not be valid after a crash. Each
+// write is then a checkpoint:
 //
 //	file is nil         the worker has not started or has failed, or the file is too new to survive a power cut
 //	journal.epoch is 0  the database has no epoch record

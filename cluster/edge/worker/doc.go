@@ -20,7 +20,7 @@ package worker
 //   - The script is the TypeScript that runs in the worker, and loads this program: cluster/web/src/offline/program.ts.
 //   - A tab is one open page of the application. All tabs use one worker. When the worker ends together with the tab that started
 //     it, the next worker opens the same database, and the other tabs retry their unanswered requests there.
-//   - A receipt is the stored number of a tab's last write.
+//   - A receipt (embedded.Receipt) is a deduplication record: the stored sequence number of a tab's last write.
 //   - A problem is an error as JSON. Its field "fate" reports whether the request has had an effect.
 //   - A local view is one that the node computes from the variables that it holds. It is partial while the node lacks an input
 //     that it has requested (partial.go).

@@ -60,7 +60,7 @@ func newService(app Config, node *edge.Node, receiptStore *receipts, user string
 	s := &service{node: node, engine: wire.Of(node).(embedded.Node), receipts: receiptStore}
 	s.data = front.Data{Engine: s.engine, Table: transcode.New(app.Schemas...), Shapes: front.Shapes{}}
 	for _, t := range app.Types {
-		s.data.Shapes[t.name], _ = t.shape.(front.Shape) // a zero Type has no shape
+		s.data.Shapes[t.name], _ = t.adapter.(front.Shape) // a zero Type has no adapter
 	}
 
 	if app.Friends != nil {
@@ -73,7 +73,7 @@ func newService(app Config, node *edge.Node, receiptStore *receipts, user string
 
 // serve answers a request. In a write, Request.Once names the tab, and Request.ID is the write's number. The operation
 // "follow" lasts until ctx ends or it fails, and calls changed after each change. Only a query passes the new value to
-// changed. For anything else, the page reads the value when it wants it.
+// changed. For anything else, the tab reads the value when it wants it.
 func (s *service) serve(ctx context.Context, message []byte, changed func(value []byte)) ([]byte, error) {
 	r, err := s.parse(message)
 	if err != nil {

@@ -33,12 +33,12 @@ type Schema = wire.Schema
 // Type is a type of variables that a worker can read and write as JSON.
 type Type struct {
 	name string
-	// shape is a front.Shape. If the field had that type, each compilation of a worker's main would instantiate the generic CRDTs
-	// that it refers to, which takes most of a second.
-	shape any
+	// adapter converts variables of this type to and from JSON. It is a front.Shape. If the field were declared as one, each
+	// compilation of a worker's main would instantiate the generic CRDTs that it refers to, which takes most of a second.
+	adapter any
 }
 
-func newType(name string, shape front.Shape) Type { return Type{name, shape} }
+func newType(name string, adapter front.Shape) Type { return Type{name, adapter} }
 
 // Set is the type of variable.Set.
 func Set() Type { return newType("Set", front.Set) }

@@ -90,7 +90,7 @@ func (p *Peers) handshake(raw net.Conn, side role) (l *link, c session.Conn, pee
 	c = &stream{raw: raw, tlsConn: tlsConn}
 	remote := p.peerIdentity(peer, ticket, keys.day) // TLS has proved this identity, unless the other node is a friend
 	if isFriend {
-		remote, err = p.proveFriends(ctx, c, tlsConn.ConnectionState(), credentials, peer, side == roleFriendDialler)
+		remote, err = p.authenticateFriend(ctx, c, tlsConn.ConnectionState(), credentials, peer, side == roleFriendDialler)
 		if err != nil {
 			return nil, nil, peering.NodeID{}, err
 		}

@@ -16,8 +16,8 @@ import (
 // friendProtocol is the protocol name (ALPN) of a connection between friends. Earlier releases refuse it.
 const friendProtocol = "martinelli-friend/1"
 
-// friendTLS returns a configuration that encrypts with a throwaway key, but does not authenticate. proveFriends authenticates
-// both sides afterwards.
+// friendTLS returns a configuration that encrypts with a throwaway key, but does not authenticate. Both sides then call
+// authenticateFriend.
 func friendTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, InsecureSkipVerify: true, NextProtos: []string{friendProtocol},
@@ -31,10 +31,10 @@ func friendTLS() *tls.Config {
 	}
 }
 
-// proveFriends has each side sign a secret of this connection (RFC 9266) and its own id, so a proof cannot be replayed on another
-// connection or by the other side. The dialler goes first, so that a listening node reveals its principal only to devices of its
-// cluster.
-func (p *Peers) proveFriends(ctx context.Context, c session.Conn, state tls.ConnectionState,
+// authenticateFriend has each side sign a secret of this connection (RFC 9266) and its own id, so a proof cannot be replayed on
+// another connection or by the other side. The dialler goes first, so that a listening node reveals its principal only to devices
+// of its cluster.
+func (p *Peers) authenticateFriend(ctx context.Context, c session.Conn, state tls.ConnectionState,
 	credentials *grant.Credentials, node peering.NodeID, dialled bool) (identity, error) {
 	secret, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
 	if err != nil {

@@ -252,7 +252,7 @@ func (m *pairing) exchangeDescriptions(ctx context.Context) (other Invitation, e
 	kind := "offer"
 	if !m.invited {
 		kind = "answer"
-		if err := m.describeSelf(ctx); err != nil {
+		if err := m.createOwnText(ctx); err != nil {
 			return other, err
 		}
 	}
@@ -269,15 +269,15 @@ func (m *pairing) exchangeDescriptions(ctx context.Context) (other Invitation, e
 	}
 
 	if err == nil && m.invited {
-		err = m.describeSelf(ctx)
+		err = m.createOwnText(ctx)
 	}
 
 	return other, err
 }
 
-// describeSelf creates this side's invitation or reply. It waits for the ICE candidates first, because none can be sent once the
+// createOwnText creates this side's invitation or reply. It waits for the ICE candidates first, because none can be sent once the
 // user has passed it on.
-func (m *pairing) describeSelf(ctx context.Context) error {
+func (m *pairing) createOwnText(ctx context.Context) error {
 	gathered := make(chan struct{})
 	complete := sync.OnceFunc(func() { close(gathered) })
 	defer script.Listen(m.connection, "icecandidate", func(event js.Value) {

@@ -63,7 +63,7 @@ func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
 	defer cancel()
 
 	var ticket *peering.Ticket
-	b, err := s.Request(requestCtx, session.ServiceTicket, session.Control, []byte{1}) // 1: notify this node when the ticket ends
+	b, err := s.Request(requestCtx, session.ServiceTicket, session.Control, []byte{1}) // 1: notify this node when the ticket is invalidated
 	if err == nil {
 		ticket, err = peering.DecodeTicket(b)
 	}

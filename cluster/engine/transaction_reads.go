@@ -9,7 +9,7 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file has the helpers of Engine.Read for reads inside a transaction. A checked read must still be valid when the
+// This file has the helpers of Engine.Read for reads inside a transaction. A validated read must still be current when the
 // transaction commits. A read-only transaction reads from copies at its coordinator: see link.Copies.
 
 // errNoTransaction matches wire.ErrNoBlock, but has its own message, because the message of that error refers to txn.State.
@@ -20,8 +20,8 @@ func (errNoTransaction) Error() string {
 }
 func (errNoTransaction) Is(target error) bool { return target == wire.ErrNoBlock }
 
-// isChecked reports whether a read of a variable takes part in the conflict check. branch is nil outside transactions.
-func isChecked(ctx context.Context, branch *link.Branch) (bool, error) {
+// needsValidation reports whether a read of a variable takes part in the conflict check. branch is nil outside transactions.
+func needsValidation(ctx context.Context, branch *link.Branch) (bool, error) {
 	switch {
 	case branch != nil && branch.IsClosed():
 		return false, link.ErrFinished
