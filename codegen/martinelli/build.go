@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// buildCommand is "martinelli build". It runs go generate, builds the page, and compiles one program with the page embedded.
+// buildCommand is "martinelli build". It runs go generate, builds the web frontend, and compiles one program that embeds it.
 type buildCommand struct {
 	file         string
 	goos, goarch string
@@ -43,8 +43,8 @@ func (c *buildCommand) run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 
-	if p.hasPage() {
-		if err := p.installPage(ctx); err != nil {
+	if p.hasFrontend() {
+		if err := p.installFrontend(ctx); err != nil {
 			return err
 		}
 		if err := p.run(ctx, "web", "npm", "run", "build"); err != nil {

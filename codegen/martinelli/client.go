@@ -15,9 +15,9 @@ import (
 	"strings"
 )
 
-// This file installs the npm package @martinelli/client in an application's page. The package is compiled from the sources in the
-// Go module that the application uses, so it always matches the server. new, dev and build call installPage. The archive's name
-// contains a hash of the sources, so the package is recompiled only when they change.
+// This file installs the npm package @martinelli/client in an application's web frontend. The package is compiled from the sources
+// in the Go module that the application uses, so it always matches the server. new, dev and build call installFrontend. The
+// archive's name contains a hash of the sources, so the package is recompiled only when they change.
 
 // clientSources lists the files and directories in cluster/web that the client is compiled from.
 var clientSources = []string{"package.json", "tsconfig.json", "tsconfig.build.json", "README.md", "src"}
@@ -36,9 +36,9 @@ func requireNode() error {
 	return nil
 }
 
-// installPage runs npm install for the page. It then compiles and installs the client, unless package.json already names the
+// installFrontend runs npm install for the frontend. It then compiles and installs the client, unless package.json already names the
 // current archive, or another source.
-func (p project) installPage(ctx context.Context) error {
+func (p project) installFrontend(ctx context.Context) error {
 	if err := requireNode(); err != nil {
 		return err
 	}
@@ -95,14 +95,14 @@ func (p project) npmInstall(ctx context.Context, packages ...string) error {
 		return err
 	}
 
-	if exists(p.path("web", "package-lock.json")) { // Otherwise the page may belong to a workspace, whose files are elsewhere.
+	if exists(p.path("web", "package-lock.json")) { // Otherwise the frontend may belong to an npm workspace, whose files are elsewhere.
 		_ = os.WriteFile(stamp, p.npmState(), 0o644) // Without the stamp, the only cost is that npm runs again.
 	}
 
 	return nil
 }
 
-// npmState returns a hash of the page's declared dependencies and of the installed packages. It includes the platform, because
+// npmState returns a hash of the frontend's declared dependencies and of the installed packages. It includes the platform, because
 // some packages are platform-specific.
 func (p project) npmState() []byte {
 	state := files{runtime.GOOS + "/" + runtime.GOARCH: nil}
@@ -130,10 +130,10 @@ func (p project) clientDependency() (string, error) {
 	return manifest.Dependencies["@martinelli/client"], err
 }
 
-// packClient compiles the client with the page's own TypeScript, and packs it as web/archive. It does not type-check, so it needs
-// none of the client's optional dependencies.
+// packClient compiles the client with the frontend's own TypeScript, and packs it as web/archive. It does not type-check, so it
+// needs none of the client's optional dependencies.
 func (p project) packClient(ctx context.Context, sources files, archive string) error {
-	const scratch = "web/.client" // inside web, so that the page's node_modules is found
+	const scratch = "web/.client" // inside web, so that the frontend's node_modules is found
 	if err := errors.Join(os.RemoveAll(p.path(scratch)), sources.write(p.path(scratch))); err != nil {
 		return err
 	}

@@ -102,23 +102,23 @@ func (c *conflict) dataAdvice(hasTerminal bool) string {
 }
 
 const (
-	changingPage = `"Changing an application" (docs/changing.md)`
-	sagasPage    = `"Change a saga" (docs/sagas.md)`
+	changingDocs = `"Changing an application" (docs/changing.md)`
+	sagasDocs    = `"Change a saga" (docs/sagas.md)`
 )
 
 // adviceByError has advice for the common refusals of grainc and the server, which it recognizes by their messages.
 var adviceByError = []struct {
-	refusal      *regexp.Regexp
-	advice, page string
+	refusal         *regexp.Regexp
+	advice, docLink string
 }{
 	{regexp.MustCompile(`: saga .*: version\d+ was `),
-		"Give the saga's new steps the next .Version, and keep the old steps for unfinished runs with .Finishes or .Moves.", sagasPage},
+		"Give the saga's new steps the next .Version, and keep the old steps for unfinished runs with .Finishes or .Moves.", sagasDocs},
 	{regexp.MustCompile(`: field \S+ is gone`),
-		"Mark a renamed field with //grain:was, and a removed one with //grain:dropped.", changingPage},
+		"Mark a renamed field with //grain:was, and a removed one with //grain:dropped.", changingDocs},
 	{regexp.MustCompile(`: field \S+ (was .* and is now|had an integer)`),
-		"For another type, add a new field, or write a migration.", changingPage},
+		"For another type, add a new field, or write a migration.", changingDocs},
 	{regexp.MustCompile(`the migration from .* is gone|has no migration from it`),
-		"Put the migration back: stored values still need it.", changingPage},
+		"Put the migration back: stored values still need it.", changingDocs},
 }
 
 // howToKeepData returns the advice for each kind of refusal in c. Every refusal also names its own remedy, so the rare
@@ -129,21 +129,21 @@ func (c *conflict) howToKeepData() string {
 		lines = append(lines, "Restore a deleted lock file from version control.")
 	}
 
-	var pages []string
+	var docLinks []string
 	for _, r := range adviceByError {
 		if !r.refusal.MatchString(c.Error()) {
 			continue
 		}
 		lines = append(lines, r.advice)
-		if !slices.Contains(pages, r.page) {
-			pages = append(pages, r.page)
+		if !slices.Contains(docLinks, r.docLink) {
+			docLinks = append(docLinks, r.docLink)
 		}
 	}
 
-	if pages == nil {
-		pages = []string{changingPage}
+	if docLinks == nil {
+		docLinks = []string{changingDocs}
 	}
-	lines = append(lines, "See "+strings.Join(pages, " and ")+" in Martinelli's manual.")
+	lines = append(lines, "See "+strings.Join(docLinks, " and ")+" in Martinelli's manual.")
 	return strings.Join(lines, "\n  ")
 }
 

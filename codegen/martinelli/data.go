@@ -136,16 +136,16 @@ func (s *session) isCausedByEdit(refusal error) bool {
 
 // announceData prints which directory the server uses, unless that is the same as before.
 func (s *session) announceData(dir string, isNew, afterConflict bool) {
-	switch shown := filepath.FromSlash(dir); {
+	switch displayPath := filepath.FromSlash(dir); {
 	case afterConflict && isNew:
 		s.logf("using the new, empty data directory %s. The other data was written with other lock files, such as those of another branch, "+
-			"and returns with them", shown)
+			"and returns with them", displayPath)
 		if len(s.seed) == 0 {
 			s.logf("to fill each new directory, start dev with --seed")
 		}
 	case afterConflict:
-		s.logf("using the data directory %s, which fits these lock files", shown)
+		s.logf("using the data directory %s, which fits these lock files", displayPath)
 	case dir != s.data:
-		s.logf("using the data directory %s", shown)
+		s.logf("using the data directory %s", displayPath)
 	}
 }

@@ -21,8 +21,8 @@ import (
 
 const (
 	// devDir holds everything that dev stores.
-	devDir    = ".martinelli"
-	builtPage = "web/dist"
+	devDir          = ".martinelli"
+	frontendDistDir = "web/dist"
 )
 
 // devCommand runs an application, and rebuilds it after each change.
@@ -37,7 +37,7 @@ type session struct {
 	project
 	group  *process.Group // holds Vite, the server and the go commands, so that none outlives dev
 	proxy  *proxy
-	vite   *vite   // nil without a page
+	vite   *vite   // nil without a web frontend
 	server *server // the last good build; nil while none runs
 	// watcher knows the dependencies of the latest build. dependencyEdits counts the builds that have followed an edit of a
 	// dependency.
@@ -52,13 +52,13 @@ type session struct {
 	data, resetDir string
 	// lockRecreated is set if grainc has recreated a deleted lock file since the last good build.
 	lockRecreated bool
-	// failed is set if the page shows a problem of the server or its build.
+	// failed is set if the browser shows a problem of the server or its build.
 	failed bool
 	// conflict is the reason why a lock file or the server refuses the latest change, or nil.
 	conflict *conflict
 	// accepted are the methods whose changed signatures the next go generate accepts.
 	accepted []string
-	// typeChecks delivers the errors of the page's latest type check, and typeProblem is the message that dev shows for them
+	// typeChecks delivers the errors of the frontend's latest type check, and typeProblem is the message that dev shows for them
 	// (typecheck.go).
 	typeChecks     chan string
 	typeCheckEnded <-chan struct{}
@@ -120,7 +120,7 @@ func (p project) lock() (io.Closer, error) {
 // serve builds the application, and rebuilds it after each change, until ctx ends or dev cannot continue. If fresh is set, it
 // begins with a fresh start.
 func (s *session) serve(ctx context.Context, fresh bool) error {
-	if s.hasPage() {
+	if s.hasFrontend() {
 		if err := s.startVite(ctx); err != nil {
 			return err
 		}
@@ -217,15 +217,15 @@ func (s *session) rebuild(ctx context.Context) error {
 	return nil
 }
 
-// showGoodBuild reloads the page, which then shows no problem other than its type errors.
+// showGoodBuild reloads the page in the browser, which then shows no problem other than the frontend's type errors.
 func (s *session) showGoodBuild() error {
 	s.failed = false
-	shared := s.generated.nodeHash()
+	edgeNodeHash := s.generated.nodeHash()
 	if s.dependencyEdits > 0 { // nodeHash skips dependencies, so any edit there may affect the edge node.
-		shared = fmt.Append(shared, s.dependencyEdits)
+		edgeNodeHash = fmt.Append(edgeNodeHash, s.dependencyEdits)
 	}
 
-	if err := s.vite.showBuild(shared); err != nil || s.typeProblem == "" {
+	if err := s.vite.showBuild(edgeNodeHash); err != nil || s.typeProblem == "" {
 		return err
 	}
 	return s.vite.showProblem(s.typeProblem)
@@ -293,7 +293,7 @@ func (s *session) runGo(ctx context.Context, args ...string) (string, error) {
 	return output.String(), nil
 }
 
-// report shows a problem in the terminal and in the page.
+// report shows a problem in the terminal and in the browser.
 func (s *session) report(problem error) error {
 	s.failed = true
 	text := problem.Error() + "\n\n"

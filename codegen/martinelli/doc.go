@@ -20,17 +20,17 @@
 //
 // # What dev and build expect
 //
-// The root of the module is a package main that calls app.Main. Its web page, if it has one, is a Vite project in web, which
+// The root of the module is a package main that calls app.Main. Its web frontend, if it has one, is a Vite project in web, which
 // builds into web/dist, and uses the plugin from @martinelli/client/vite. Both commands run go generate and go build with your
 // GOFLAGS.
 //
-// The page gets @martinelli/client as web/martinelli-HASH.tgz, which the commands compile from the Go module. So the client
+// The frontend gets @martinelli/client as web/martinelli-HASH.tgz, which the commands compile from the Go module. So the client
 // always matches the server: after an upgrade by go get, the next dev or build replaces that file. Commit it. If package.json
 // names another source for the client, the commands leave it alone.
 //
 // # dev
 //
-// dev serves everything on one loopback address: the server, the page, and, under /_dev/, the dashboard and a
+// dev serves everything on one loopback address: the server, the frontend, and, under /_dev/, the dashboard and a
 // login that accepts any name. That login runs in dev, so a built program lacks it. If dev runs at another address, the same
 // names are different users. Everything that dev stores is in the directory .martinelli.
 //
@@ -38,8 +38,8 @@
 // module. Tests do not count, nor does the code that its own go generate writes. In other modules and on network file systems it
 // finds changes by polling: every two seconds, or less often where reading is slow. It then restarts the server with its data,
 // while requests wait, and reloads the page. If the build fails, or its server does not start, the last good build keeps running,
-// and the error shows in the terminal and in the page. So do the page's type errors, which its own TypeScript compiler finds in
-// the background. No reload waits for that.
+// and the error shows in the terminal and in the browser. So do the frontend's type errors, which its own TypeScript compiler
+// finds in the background. No reload waits for that.
 //
 // If the signature of a method changes, and its calls are not stored, dev prints which callers the change breaks. Type "accept"
 // to continue. Without a terminal, run the grainc command that dev prints.
@@ -63,10 +63,10 @@
 // On systems other than Linux a restart takes three seconds longer, because the silo waits for the lease of the previous silo to
 // expire.
 //
-// The page's edge node, which runs in WebAssembly, is rebuilt only after a change of go.mod, go.sum, or code that
+// The frontend's edge node, which runs in WebAssembly, is rebuilt only after a change of go.mod, go.sum, or code that
 // the node can run. That code consists of the package-level variables and init functions of the packages with generated code and
 // of those that they import, with all the types, functions and constants that these refer to. So adding or changing a grain's
-// method does not rebuild it. Under dev, the page has no service worker: it works offline while it is open, but does not load
+// method does not rebuild it. Under dev, the frontend has no service worker: it works offline while it is open, but does not load
 // offline.
 //
 // A fresh start moves the current data directory, and each grain_gen.lock that refuses your change, into .martinelli/old-TIME. A
@@ -113,15 +113,15 @@
 package main
 
 // For maintainers: main.go parses the command line, and runs a subcommand: new.go, build.go, dev.go or vendor.go. All of them
-// work on a project (project.go), and the first three install its page with client.go. dev is one loop (session.serve) that waits
-// for changed files (watch.go, dependencies.go), builds, replaces the server (server.go) and notifies Vite (vite.go). Browsers
-// reach the server and Vite through proxy.go. edge_node.go decides when the edge node is rebuilt, data.go chooses the data
-// directory, seed.go fills a new one, and typecheck.go runs tsc. The subcommand test is in test.go and test_seeds.go, and is based on
-// cluster/machine/replay.
+// work on a project (project.go), and the first three install its frontend with client.go. dev is one loop (session.serve) that
+// waits for changed files (watch.go, dependencies.go), builds, replaces the server (server.go) and notifies Vite (vite.go).
+// Browsers reach the server and Vite through proxy.go. edge_node.go decides when the edge node is rebuilt, data.go chooses the
+// data directory, seed.go fills a new one, and typecheck.go runs tsc. The subcommand test is in test.go and test_seeds.go, and is
+// based on cluster/machine/replay.
 //
 // # Terms
 //
-//   - page: the application's web front end, a Vite project in the directory web.
+//   - frontend: the application's web user interface, a Vite project in the directory web.
 //   - server: the application's own program, which dev runs as a child process.
 //   - client: the npm package @martinelli/client.
 //   - edge node: the part of the application that runs in the browser, as WebAssembly. The Vite plugin builds it.

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/mod/modfile"
 )
 
-// This file tells dev whether an edit can change the behavior of the page's edge node, which runs in WebAssembly.
+// This file tells dev whether an edit can change the behavior of the frontend's edge node, which runs in WebAssembly.
 // As a linker would, it starts at the code that the node runs, and follows names to their declarations. It has no type
 // information, so a name matches every declaration with that name in the package and in the packages that the file imports. That
 // can cause a needless rebuild of the node, but never a missed one.

@@ -86,7 +86,7 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 	fmt.Fprintln(out, "installing packages...")
 	err = p.run(ctx, ".", "go", "mod", "tidy")
 	if err == nil && !c.noWeb {
-		err = p.installPage(ctx)
+		err = p.installFrontend(ctx)
 	}
 
 	if err != nil {
@@ -137,8 +137,8 @@ func (c *newCommand) files(name string) (files, error) {
 	all := files{}
 	for source, text := range embedded {
 		folder, file, _ := strings.Cut(source, "/")
-		isForPage := strings.HasPrefix(file, "web/") || embedded[path.Join("service", file)] != nil
-		if folder == "service" && !c.noWeb || folder == "template" && isForPage && c.noWeb {
+		isForFrontend := strings.HasPrefix(file, "web/") || embedded[path.Join("service", file)] != nil
+		if folder == "service" && !c.noWeb || folder == "template" && isForFrontend && c.noWeb {
 			continue
 		}
 

@@ -59,7 +59,7 @@ func findProject(out io.Writer) (project, error) {
 
 func (p project) path(names ...string) string { return filepath.Join(p.dir, filepath.Join(names...)) }
 
-func (p project) hasPage() bool { return exists(p.path("web", "package.json")) }
+func (p project) hasFrontend() bool { return exists(p.path("web", "package.json")) }
 
 // command returns a command that runs in a directory of the project. GOOS and GOARCH are unset, so go compiles for this
 // machine.

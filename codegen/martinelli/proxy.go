@@ -18,7 +18,7 @@ import (
 
 // This file is the HTTP server at dev's public address. The application's server and Vite listen on private ports behind it, so
 // the browser sees one origin, even across restarts. A request goes to the server first. The server answers 421 (Misdirected
-// Request) for a path that belongs to the page, and the request then goes to Vite. Handlers run on the goroutines of net/http.
+// Request) for a path that belongs to the frontend, and the request then goes to Vite. Handlers run on the goroutines of net/http.
 
 // The paths that dev answers itself.
 const (
@@ -59,7 +59,7 @@ func openProxy(addr string, proj project) (_ *proxy, err error) {
 	}
 
 	mux.Handle(dashboardPath, p.afterRestart(http.StripPrefix(devPathPrefix, proxyTo(p.monitor, "the server"))))
-	mux.Handle("/", p.afterRestart(p.application(proj.hasPage())))
+	mux.Handle("/", p.afterRestart(p.application(proj.hasFrontend())))
 	p.server = &http.Server{Handler: onlyLocal(mux), ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(proj.out, "martinelli: ", 0)}
 	go p.server.Serve(l) // runs until proxy.close
 
@@ -125,10 +125,10 @@ func (p *proxy) afterRestart(h http.Handler) http.Handler {
 
 // application returns the handler for all paths but dev's own. It asks the server first, since only the server knows its
 // routes.
-func (p *proxy) application(hasPage bool) http.Handler {
+func (p *proxy) application(hasFrontend bool) http.Handler {
 	server := proxyTo(p.http, "the server")
 	vite := proxyTo(p.vite, "Vite")
-	if !hasPage {
+	if !hasFrontend {
 		return server
 	}
 
@@ -140,7 +140,7 @@ func (p *proxy) application(hasPage bool) http.Handler {
 		return nil
 	}
 
-	// Without a server the page still loads, and shows why there is none.
+	// Without a server the frontend still loads, and shows why there is none.
 	server.ErrorHandler = func(w http.ResponseWriter, r *http.Request, err error) {
 		if first, _, _ := strings.Cut(r.URL.Path[1:], "/"); first == "api" || first == "edge" || first == "login" {
 			unavailable(w, r, err)

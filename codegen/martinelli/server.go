@@ -83,7 +83,7 @@ func (s *session) replaceServer(ctx context.Context, program string) error {
 }
 
 // adoptDataDir records the data directory of a server that has just started. After a change of directory it restarts Vite, which
-// would otherwise serve the page's edge node of the previous git branch until that node is rebuilt.
+// would otherwise serve the frontend's edge node of the previous git branch until that node is rebuilt.
 func (s *session) adoptDataDir(ctx context.Context) error {
 	changed := s.data != "" && s.data != s.server.data
 	s.data = s.server.data

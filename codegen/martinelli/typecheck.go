@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// This file shows the page's type errors, which Vite ignores. The page's own TypeScript compiler runs in watch mode in parallel
-// with the builds, so no reload waits for it. session.serve receives the result of each check.
+// This file shows the web frontend's type errors, which Vite ignores. The frontend's own TypeScript compiler runs in watch mode in
+// parallel with the builds, so no reload waits for it. session.serve receives the result of each check.
 
 const typeScript = "node_modules/typescript/bin/tsc"
 
@@ -20,7 +20,7 @@ var (
 	errorPosition = regexp.MustCompile(`^(\S.*?)\((\d+),(\d+)\)(: error )`)
 )
 
-// startTypeCheck starts tsc, if the page has it and a tsconfig.json. It ends with the session's process group.
+// startTypeCheck starts tsc, if the frontend has it and a tsconfig.json. It ends with the session's process group.
 func (s *session) startTypeCheck(ctx context.Context) error {
 	if !exists(s.path("web", "tsconfig.json")) || !exists(s.path("web", typeScript)) {
 		return nil
@@ -74,7 +74,7 @@ func (r *checkReader) read(line string) {
 	}
 }
 
-// showTypeCheck shows the result of a check in the terminal, and in the page unless the page shows a failed build.
+// showTypeCheck shows the result of a check in the terminal, and in the browser unless that shows a failed build.
 func (s *session) showTypeCheck(typeErrors string) error {
 	problem := ""
 	if typeErrors != "" {

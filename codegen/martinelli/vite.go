@@ -14,10 +14,10 @@ import (
 )
 
 // This file runs Vite for dev, and tells Vite's plugin the result of each build by rewriting .martinelli/status.json. The plugin
-// then builds the page's edge node if necessary and reloads the browser's pages, or shows the problem in them.
+// then builds the frontend's edge node if necessary and reloads the browser's pages, or shows the problem in them.
 
 // vite is Vite's development server. Its plugin martinelli() watches a status file: see cluster/web/src/vite/dev.ts. A nil *vite
-// represents an application without a page.
+// represents an application without a web frontend.
 type vite struct {
 	*process.Process
 	file   string
@@ -28,7 +28,7 @@ type vite struct {
 type status struct {
 	// Build counts the builds whose server has started.
 	Build int `json:"build"`
-	// Shared changes when the edge node must be rebuilt.
+	// Shared is the hash of the code that the edge node uses. It changes when the node must be rebuilt.
 	Shared string `json:"shared"`
 	// Edited is set if the files have changed since that build. An edge node that was compiled meanwhile may not match Shared.
 	Edited bool `json:"edited"`
@@ -37,7 +37,7 @@ type status struct {
 }
 
 func (s *session) startVite(ctx context.Context) (err error) {
-	if err := s.installPage(ctx); err != nil {
+	if err := s.installFrontend(ctx); err != nil {
 		return err
 	}
 
@@ -48,7 +48,7 @@ func (s *session) startVite(ctx context.Context) (err error) {
 
 	host, port, _ := net.SplitHostPort(s.proxy.vite)
 
-	// At the level "info" Vite would print its own address, at which nothing but the page works.
+	// At the level "info" Vite would print its own address, at which nothing but the frontend works.
 	cmd := s.command(ctx, "web", "node", "node_modules/vite/bin/vite.js", "--host", host, "--port", port, "--strictPort", "--logLevel", "warn")
 	cmd.Args = append(cmd.Args, viteLockFlags(s.path("web"))...)
 	cmd.Env = append(cmd.Env, "MARTINELLI_DEV="+v.file)
@@ -64,9 +64,9 @@ func (s *session) startVite(ctx context.Context) (err error) {
 	return nil
 }
 
-// viteLockFlags returns the flags that turn off Vite's check for a second process, if the Vite of the page in dir has that check.
-// dev has its own lock. Vite's would outlast a dev that was killed, until the system has reaped the Vite process, which never
-// happens in some containers. Older versions of Vite refuse the flag.
+// viteLockFlags returns the flags that turn off Vite's check for a second process, if the Vite of the frontend in dir has that
+// check. dev has its own lock. Vite's would outlast a dev that was killed, until the system has reaped the Vite process, which
+// never happens in some containers. Older versions of Vite refuse the flag.
 func viteLockFlags(dir string) []string {
 	const flag = "--bypass-lock"
 
@@ -85,12 +85,12 @@ func (v *vite) ended() <-chan struct{} {
 	return v.Ended()
 }
 
-// showBuild reports a new running build, and clears the problem. shared is the hash of what the edge node depends on.
-func (v *vite) showBuild(shared []byte) error {
+// showBuild reports a new running build, and clears the problem. edgeNodeHash is the hash of what the edge node depends on.
+func (v *vite) showBuild(edgeNodeHash []byte) error {
 	if v == nil {
 		return nil
 	}
-	v.status = status{Build: v.status.Build + 1, Shared: hex.EncodeToString(shared)}
+	v.status = status{Build: v.status.Build + 1, Shared: hex.EncodeToString(edgeNodeHash)}
 	return v.write()
 }
 

@@ -148,8 +148,8 @@ type inputs struct {
 	dependencies files // by absolute path, with the size and modification time in place of the contents
 }
 
-// derivedHash covers the inputs that go generate may write. A change there requires a build only if something else has made the
-// change.
+// derivedHash covers the inputs that go generate may write. A change there requires a build only if the latest go generate did not
+// make it.
 func (in inputs) derivedHash() []byte {
 	return slices.Concat(in.locks.hash(), in.generated.hash(), in.dependencies.hash())
 }
@@ -208,7 +208,7 @@ func readInputs(root string, dependencies []dependency, enter func(dir string)) 
 // isIgnored reports whether a directory is left out of the walk. A package there that the server imports is a dependency.
 func isIgnored(dir string) bool {
 	name := path.Base(dir)
-	return name[0] == '.' || name[0] == '_' || name == "node_modules" || name == "testdata" || dir == "vendor" || dir == builtPage
+	return name[0] == '.' || name[0] == '_' || name == "node_modules" || name == "testdata" || dir == "vendor" || dir == frontendDistDir
 }
 
 // addGo adds a Go file to generated or to sources.
@@ -225,14 +225,14 @@ func (in inputs) addGo(module fs.FS, name string) {
 	}
 }
 
-// addEmbedded adds the files that a go:embed pattern matches, but not the page, which Vite serves.
+// addEmbedded adds the files that a go:embed pattern matches, but not the frontend, which Vite serves.
 func (in inputs) addEmbedded(module fs.FS, pattern string, enter func(dir string)) {
 	_, err := fs.Stat(module, "web/package.json")
-	hasPage := err == nil
+	hasFrontend := err == nil
 
 	matches, _ := fs.Glob(module, pattern)
 	for _, match := range matches {
-		if hasPage && strings.HasPrefix(match+"/", builtPage+"/") {
+		if hasFrontend && strings.HasPrefix(match+"/", frontendDistDir+"/") {
 			continue
 		}
 		enter(path.Dir(match))

@@ -12,7 +12,7 @@ import "encoding/binary"
 // maxOffset bounds the constants that are treated as offsets.
 const maxOffset = 1 << 24
 
-// foldOffsets returns a code section whose loads and stores add such constants themselves.
+// foldOffsets returns a code section whose loads and stores add constant offsets themselves.
 func foldOffsets(section []byte) ([]byte, error) {
 	return rewriteCode(section, func(f body) ([]byte, bool) {
 		out := append(binary.AppendUvarint(nil, uint64(f.groups)), f.locals...)

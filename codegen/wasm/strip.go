@@ -230,7 +230,7 @@ func (s *stripper) rewrite(f *file) []byte {
 
 // siloOnlyExprs returns the expressions to strip from the initializer of a package-level variable: all rules (rules.Rule), and
 // the function arguments of triggers, invariants and those processes (dataflow.Rule) that the program cannot run. A program can
-// run a process only if it is not a worker, and refers to the variable or the package's Grains.
+// run a process only if the program is not a generated worker (worker.go), and refers to the variable or the package's Grains.
 func (s *stripper) siloOnlyExprs(f *file, name string, initializer ast.Expr) (stripped []ast.Expr) {
 	canRun := !s.worker && (s.referenced[f.pkg.Path()+"."+name] || s.referenced[f.pkg.Path()+".Grains"])
 	ast.Inspect(initializer, func(n ast.Node) bool {

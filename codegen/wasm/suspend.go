@@ -2,8 +2,9 @@ package wasm
 
 import "encoding/binary"
 
-// This pass of Optimize also makes calls compress better. A Go function returns 1 if its goroutine is suspended, and so must each
-// of its callers. For that, Go's compiler puts a block around the function, and a branch out of it after each call:
+// Like the pass in returns.go, this pass of Optimize makes calls compress better. A Go function returns 1 if its goroutine is
+// suspended, and so must each of its callers. For that, Go's compiler puts a block around the function, and a branch out of it
+// after each call:
 //
 //	block
 //	  …; call; br_if 57

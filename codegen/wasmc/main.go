@@ -7,18 +7,18 @@
 // directory (see os.UserCacheDir). It always compiles, and reuses a result only for a program with exactly the same bytes. The
 // program has line numbers, so it also changes if an edit moves its code to other lines. You may delete the cache at any time.
 //
-// # What a page contains
+// # What the program contains
 //
-// Anybody can download main.wasm, and read its code and constants. It is the program of a web page, and contains these parts of
+// Anybody can download main.wasm, and read its code and constants. It contains these parts of
 // the application:
 //
 //   - the names and types of grains, variables, views, streams, rooms, sagas and signals, and the options of variables and steps;
 //   - the functions of views, the types of variables with their methods, and the migrations of variables and of the data of
 //     sagas;
-//   - init functions, the initializers of other package-level variables, and all that these or the page's own code refer to;
-//   - the functions of a process or a move, but only in a page written in Go whose packages refer to it, or to Grains, in code
-//     that is not generated;
-//   - the implementations of grains, but only if the page calls Grains.
+//   - init functions, the initializers of other package-level variables, and all that these or the program's own code refer to;
+//   - the functions of a process or a dataflow.Move, but only in a browser application written in Go whose packages refer to
+//     it, or to Grains, in code that is not generated;
+//   - the implementations of grains, but only if the program calls Grains.
 //
 // It lacks permission rules, and the functions of sagas, triggers and invariants. So a constant in a saga's step stays on the
 // silos, but a variable such as key = decode("…") beside it does not. wasmc cannot strip functions from a module that Go has

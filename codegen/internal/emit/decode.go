@@ -128,7 +128,7 @@ func (e *emitter) writeReadFunction(t *check.Type, typ string, fields []messageF
 		e.p("case %#02x: // %s", tag(f.number, wireType(f.typ)), f.path)
 		e.readField(f, t)
 
-		// As in protobuf, a list of numbers is also accepted as single fields.
+		// As in protobuf, a list of numbers is also accepted unpacked, with one field per element.
 		if f.typ.Elem != nil && f.typ.Class != check.Map && f.typ.Class != check.Pointer && f.typ.Elem.Class.Number() {
 			e.p("case %#02x: // %s, not packed", tag(f.number, wireType(f.typ.Elem)), f.path)
 			e.readNumber(f)

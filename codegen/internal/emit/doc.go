@@ -5,10 +5,10 @@
 // generated for random interfaces.
 //
 // The generated function GrainSchema returns the contents of the lock file as a table for silos. The generated function Shared
-// does not call it, so the linker leaves it out of browser applications that are written in Go. Grains calls it, and so does the
-// edge node of a TypeScript browser application. Moving it to a file with //go:build !js would make Grains unavailable to
-// programs that use it in a browser. The exception is a package that imports grains/query: its Shared includes the table, because
-// queries use the table to read fields.
+// does not call it, so the linker leaves it out of browser applications that are written in Go. The generated function Grains
+// calls it, and so does the edge node of a TypeScript browser application. Moving it to a file with //go:build !js would make
+// Grains unavailable to programs that use it in a browser. The exception is a package that imports grains/query: its Shared
+// includes the table, because queries use the table to read fields.
 //
 // This package is the last stage of the code generator grainc. Its input is a check.Model that package check has validated and
 // numbered. [File] generates grain_gen.go, and [Proto] generates the .proto file of the flag -proto. Both return text, and grainc

@@ -22,8 +22,8 @@ import (
 // A nested message is appended after its tag and one placeholder byte. wire.Sealed then puts the length there, and moves the
 // content if the length needs more bytes.
 //
-// Functions of recursive types count their depth, so that a cycle or hostile input cannot overflow the stack. Beyond the limit,
-// wire.Nest panics in encoders and clone functions, and wire.Deeper returns an error in decoders.
+// Functions of recursive types count their depth, so that a cycle or hostile input cannot overflow the stack. Beyond the depth
+// limit, wire.Nest panics in encoders and clone functions, and wire.Deeper returns an error in decoders.
 
 // needFunctions records that t needs the functions appendT, readT and, if it is mutable, cloneT.
 func (e *emitter) needFunctions(t *check.Type) {

@@ -9,7 +9,8 @@ import (
 )
 
 // This file prints the code for //grain:indexed. An index is a dataflow source with one row for each grain. File calls
-// writeIndexes for its declarations, XRow and XIndex. The list of Shared gets its kind from writeIndexKind.
+// writeIndexes for its declarations, XRow and XIndex. writeIndexKind adds its wire.Kind to the list that the generated function
+// Shared returns.
 
 // writeIndexes writes, for each index, the variable XIndex that dataflow graphs read, and the type XRow of its rows.
 func (e *emitter) writeIndexes() {

@@ -14,6 +14,9 @@ import (
 // This file has two parts. The first prints the schema table, which check.Model.Schema has built, as a Go literal in the function
 // GrainSchema. Zero fields are left out: the helpers return "" for them. The second part, from storedCodec on, prints the codecs
 // of stored types that have migrations. Such a codec wraps that of the oldest version in one wire.Migrated for each step.
+//
+// Package wire documents the fields of the table. The field Is holds a category, such as "grain" or "variable". Was holds
+// earlier names. Back is the number of earlier versions in which a value is also written.
 
 // writeSchema writes the function that returns the package's schema table.
 func (e *emitter) writeSchema(s *wire.Schema) {

@@ -34,7 +34,8 @@
 //
 //	described     a handwritten .proto file describes the package, so write none
 //	append=[*]M   also write the method M(b) []byte; * takes a pointer
-//	decode=[*]F   also write F(b) (T, error); * returns a pointer. With an error it returns zero, through wrap=F(error) error
+//	decode=[*]F   also write F(b) (T, error); * returns a pointer. On failure it returns a zero value and the error,
+//	              which the option wrap=W first passes through W(error) error
 //	order=1-3,9   write these fields first; the others follow by number
 //	grow=EXPR     first grow the buffer by this many bytes
 //	before=F      call F(v, b) error before decoding, and check=F calls F(v) error after it
@@ -49,7 +50,7 @@
 // message. A function ".M" is a method of the value, or of the message where the function takes v.
 //
 //	zigzag, fixed  sint64, fixed64
-//	always         write a zero too; omitzero leaves out a zero struct, and omitempty a struct or an element without bytes
+//	always         write a zero too; omitzero leaves out a zero struct, and omitempty a struct or an element whose encoding is empty
 //	if=EXPR        write the field only if EXPR is true; has=PATH names a boolean that records whether the field is present
 //	copy           copy the bytes; empty ones are not nil
 //	cast           truncate a number to its type instead of rejecting it; any number except 0 is true
@@ -61,7 +62,8 @@
 //	pass=EXPR      the third argument for the field's message; the default is c, or zero in a decoder without c
 //	once           reject a second value for a pointer
 //	counted        count the elements first, and allocate capacity for all of them
-//	roomy, meter   grow the list for each element with wire.Roomy, or with meter.Grow
+//	roomy          grow the list with wire.Roomy, which rejects a list whose memory is out of proportion to its encoding
+//	meter          grow the list with meter.Grow, which counts the memory towards the limit for decoding untrusted bytes
 //	as=Name        the message for a struct, if it is not the first message of that type
 //	type=T         the type in the .proto file, such as bytes, []uint64 or commit.HandIn; name=N is the name there
 //
@@ -70,7 +72,8 @@
 //	enc=F, dec=F     the bytes of a value or an element: F(b, x) []byte, F(b) (X, error)
 //	get=F            a value or an element: F(f) (X, error)
 //	put=F, add=F     the whole field or list: F(b, number, x) []byte, F(x, f) (X, error)
-//	write=F, read=F  with the message: F(b, number, v) []byte, F(v, f) error; "-" does nothing. With type, the path may be any name
+//	write=F, read=F  the field, given the whole message: F(b, number, v) []byte, F(v, f) error; "-" does nothing. If the option
+//	                 type is set, the path need not name a Go field
 //
 // # How it works
 //

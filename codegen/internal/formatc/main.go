@@ -42,7 +42,7 @@ func main() {
 
 func run(dirs []string, check bool) (err error) {
 	if len(dirs) == 0 {
-		dirs, err = findMarkedDirs()
+		dirs, err = findAnnotatedDirs()
 	}
 
 	l := &loader{token.NewFileSet(), map[string]*source{}}
@@ -75,8 +75,8 @@ func run(dirs []string, check bool) (err error) {
 	return err
 }
 
-// findMarkedDirs lists the directories that have pb tags or directives.
-func findMarkedDirs() (dirs []string, _ error) {
+// findAnnotatedDirs lists the directories that have pb tags or directives.
+func findAnnotatedDirs() (dirs []string, _ error) {
 	tag := regexp.MustCompile("[` ]pb:\"|\n//pb:")
 	err := filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
 		if path == "codegen" || filepath.Base(path) == "testdata" {

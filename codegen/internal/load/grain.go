@@ -156,7 +156,7 @@ func IsRoom(t types.Type) bool {
 	return p == Module+"/grains/presence" && (n == "Room" || n == "Family")
 }
 
-// IsFileStore reports whether a package-level variable of that type is a store of package files.
+// IsFileStore reports whether a package-level variable of that type is a file store (files.Store).
 func IsFileStore(t types.Type) bool {
 	_, ok := Is(t, Module+"/grains/files", "Store")
 	return ok

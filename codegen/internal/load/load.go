@@ -259,8 +259,8 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 		}
 	}
 
-	// A target with such problems is not type-checked. Other packages are, as far as possible, for the sake of the packages that
-	// import them.
+	// A target with syntax errors or errors from go list is not type-checked. Other packages are, as far as possible, for the sake
+	// of the packages that import them.
 	if len(p.Problems) > 0 && target {
 		p.Types = types.NewPackage(p.Path, p.Name)
 		p.Info = newInfo()

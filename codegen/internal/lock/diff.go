@@ -9,7 +9,7 @@ import (
 
 // This file describes how a lock file has changed since Parse, in lines that grainc prints for the developer. Parse keeps a copy
 // of each section and entry in its field original, and Diff compares against those copies. Diff is called after package check has
-// taken all numbers, even if that has failed.
+// requested all numbers with Section.Take, even if that has failed.
 
 // Diff returns a line for each section or entry that was added, removed, renamed or refused since Parse. It returns nothing for a
 // file that was empty.
@@ -78,7 +78,7 @@ func (s *Section) diff() []string {
 			report("+ %s", text)
 		case e.refusedShape != "":
 			report("%s cannot become %s: refused", e.original.text(), e.refusedShape)
-		case s.used && !e.taken && !e.original.Retired:
+		case s.retiresMissing && !e.isDeclared && !e.original.Retired:
 			report("- %s: removed; its number is not used again", text)
 		default:
 			if e.original.Name != e.Name {
@@ -90,7 +90,7 @@ func (s *Section) diff() []string {
 			if len(e.original.JSON) > 1 && !slices.Equal(e.original.JSON, e.JSON) {
 				report("%d %s now takes (%s) in JSON", e.Number, e.Name, strings.Join(e.JSON, ", "))
 			}
-			if original.Key != "" && e.taken { // the oldest files have neither keys nor directives
+			if original.Key != "" && e.isDeclared { // the oldest files have neither keys nor directives
 				s.diffTraits(e, report)
 			}
 		}

@@ -40,10 +40,10 @@
 //   - locked: recorded in the lock file, as opposed to declared in the source.
 //   - directives, traits: the properties of a method that comments such as //grain:readonly declare.
 //   - stored call: a call of a durable or a reminder method. It waits in storage, so later builds must be able to read it.
-//   - taken: Take was called for the entry since Parse, so the source still declares it.
+//   - declared: Section.Take was called for the entry since Parse, or File.Section for the section, so the source still has it.
+//     The undeclared entries of a declared section are written as retired.
 //   - refused: Take was given a shape that differs from the locked one. The entry keeps its shape, and records the new one for
 //     Diff.
-//   - used: File.Section was called for the section since Parse. Its entries that are not taken are written as retired.
 //   - retired: removed from the source. The entry stays, so that its number is never reused.
 //   - dropped: a section was removed from the source with //grain:dropped, although its data may still be stored.
 package lock

@@ -9,9 +9,9 @@ import (
 )
 
 // This file holds the in-memory form of a lock file, and assigns its numbers. The caller requests each section that the source
-// declares (File.Section), and takes each of its entries by name (Section.Take). Both calls mark what they return. Anything that
-// is unmarked afterwards was removed from the source, and is listed by Unused and Missing. File.String (text.go) writes unmarked
-// entries of a marked section as retired, and unmarked sections unchanged.
+// declares (File.Section), and the number of each of its entries by name (Section.Take). Both calls mark the section or entry as
+// declared. Anything that is undeclared afterwards was removed from the source, and is listed by Unused and Missing. File.String
+// (text.go) writes undeclared entries of a declared section as retired, and undeclared sections unchanged.
 
 // Name is the name of the file.
 const Name = "grain_gen.lock"
@@ -42,8 +42,8 @@ type Entry struct {
 	// Params are the Go names of the parameters, in lower camel case. It is nil while they equal the JSON names.
 	Params []string
 	// Was holds the earlier names, oldest first.
-	Was   []string
-	taken bool // Take was called for it
+	Was        []string
+	isDeclared bool // Take was called for it
 	// original is the entry as Parse read it, or nil for a new entry. refusedShape is the shape that was passed to Take, if it
 	// differs from the locked shape.
 	original     *Entry
@@ -70,10 +70,10 @@ type Section struct {
 	Dropped bool
 	// KeepEmpty is set if the section is written even if it has no lines.
 	KeepEmpty bool
-	// File.Section sets both flags. declared means that the package declares the section. used means that its entries that are
-	// not taken count as removed; a failed Rename clears it.
-	declared, used bool
-	original       *Section // the section as Parse read it, without entries; nil for a new section
+	// File.Section sets both flags. isDeclared means that the package declares the section. retiresMissing means that its
+	// undeclared entries count as removed; a failed Rename clears it.
+	isDeclared, retiresMissing bool
+	original                   *Section // the section as Parse read it, without entries; nil for a new section
 }
 
 // File is a lock file.
@@ -99,20 +99,20 @@ func (f *File) Section(title string) *Section {
 		f.sections[title] = s
 	}
 
-	s.declared = true
-	s.used = true
+	s.isDeclared = true
+	s.retiresMissing = true
 	s.Dropped = false
 
 	return s
 }
 
-// Peek returns the section with the given title without marking it, or nil if there is none.
+// Peek returns the section with the given title without marking it as declared, or nil if there is none.
 func (f *File) Peek(title string) *Section { return f.sections[title] }
 
 // Unused returns the sections whose titles have the prefix and that File.Section was not called for, sorted by title.
 func (f *File) Unused(prefix string) (unused []*Section) {
 	for _, s := range f.sorted() {
-		if !s.declared && strings.HasPrefix(s.Title, prefix) {
+		if !s.isDeclared && strings.HasPrefix(s.Title, prefix) {
 			unused = append(unused, s)
 		}
 	}
@@ -160,18 +160,18 @@ func (f *File) Titles(prefix string) (titles []string) {
 	return titles
 }
 
-// RenameWords renames types in all shapes, and in the type arguments of titles, all at once. words maps the old names of structs
+// RenameWords renames types in all shapes, and in the type arguments of titles, all at once. newNames maps the old names of structs
 // and interfaces to their new names.
-func (f *File) RenameWords(words map[string]string) {
+func (f *File) RenameWords(newNames map[string]string) {
 	var instances []*Section
 	for _, s := range f.sorted() {
 		for _, e := range s.Entries {
-			e.Shape = RenameWords(e.Shape, words)
+			e.Shape = RenameWords(e.Shape, newNames)
 		}
 
 		if bracket := strings.IndexByte(s.Title, '['); bracket >= 0 && strings.HasPrefix(s.Title, "struct ") {
 			delete(f.sections, s.Title)
-			s.Title = s.Title[:bracket] + RenameWords(s.Title[bracket:], words)
+			s.Title = s.Title[:bracket] + RenameWords(s.Title[bracket:], newNames)
 			instances = append(instances, s)
 		}
 	}
@@ -183,12 +183,12 @@ func (f *File) RenameWords(words map[string]string) {
 	}
 }
 
-// RenameWords replaces the type names in a shape according to words, which maps old names to new ones.
-func RenameWords(text string, words map[string]string) string {
+// RenameWords replaces the type names in a shape according to newNames, which maps old names to new ones.
+func RenameWords(text string, newNames map[string]string) string {
 	var b strings.Builder
 	for i := 0; i < len(text); {
 		j := i
-		for j < len(text) && isWordByte(text[j]) {
+		for j < len(text) && isTypeNameByte(text[j]) {
 			j++
 		}
 
@@ -198,21 +198,21 @@ func RenameWords(text string, words map[string]string) string {
 			continue
 		}
 
-		word := text[i:j]
-		if renamed, ok := words[word]; ok {
-			word = renamed
+		typeName := text[i:j]
+		if renamed, ok := newNames[typeName]; ok {
+			typeName = renamed
 		}
 
-		b.WriteString(word)
+		b.WriteString(typeName)
 		i = j
 	}
 
 	return b.String()
 }
 
-// isWordByte reports whether c may be a part of a type's name. That includes its package path, so a type of another package is
+// isTypeNameByte reports whether c may be a part of a type's name. That includes its package path, so a type of another package is
 // not mistaken for one of this package with the same name.
-func isWordByte(c byte) bool {
+func isTypeNameByte(c byte) bool {
 	return c == '_' || c == '.' || c == '/' || c == '-' || c == '~' || c >= 0x80 ||
 		'0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
 }
@@ -237,7 +237,7 @@ func (s *Section) Take(name, shape string) (uint32, error) {
 		s.Entries = append(s.Entries, e)
 	}
 
-	e.taken = true
+	e.isDeclared = true
 	if e.Shape != shape {
 		e.refusedShape = shape
 		return e.Number, &Changed{s.Title, name, e.Number, e.Shape, shape}
@@ -278,7 +278,7 @@ func (f *File) Retired(title string) (numbers []uint32) {
 	}
 
 	for _, e := range s.byNumber() {
-		if e.Retired || s.used && !e.taken {
+		if e.Retired || s.retiresMissing && !e.isDeclared {
 			numbers = append(numbers, e.Number)
 		}
 	}
@@ -289,7 +289,7 @@ func (f *File) Retired(title string) (numbers []uint32) {
 // RetiredAs returns the numbers of the retired entries that have ever had the given name.
 func (s *Section) RetiredAs(name string) (numbers []uint32) {
 	for _, e := range s.byNumber() {
-		if (e.Retired || !e.taken) && (e.Name == name || slices.Contains(e.Was, name)) {
+		if (e.Retired || !e.isDeclared) && (e.Name == name || slices.Contains(e.Was, name)) {
 			numbers = append(numbers, e.Number)
 		}
 	}
@@ -297,10 +297,10 @@ func (s *Section) RetiredAs(name string) (numbers []uint32) {
 	return numbers
 }
 
-// Missing returns the entries that were not taken and are not retired yet.
+// Missing returns the entries for which Take was not called, and that are not retired yet.
 func (s *Section) Missing() (missing []*Entry) {
 	for _, e := range s.Entries {
-		if !e.taken && !e.Retired {
+		if !e.isDeclared && !e.Retired {
 			missing = append(missing, e)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // This file applies //grain:was: it moves an entry, or a whole section, from its old name to its new one, so that it keeps its
-// numbers. Package check calls it with all declarations at once, before it takes their numbers. The directive may stay in the
+// numbers. Package check calls it with all declarations at once, before it requests their numbers. The directive may stay in the
 // source after the lock file has the new name. So planRenames must distinguish a rename that is already applied from one that is
 // pending, even in a chain of renames. Where it cannot, it returns one of the errors below, and moves nothing.
 
@@ -70,7 +70,7 @@ func (s *Section) Rename(declared []Rename) []error {
 		}
 
 		if err != nil {
-			s.used = false // the caller takes no numbers now, so no entry may count as removed
+			s.retiresMissing = false // the caller requests no numbers now, so no entry may count as removed
 		}
 	}
 

@@ -203,8 +203,8 @@ func (e *Entry) parseNotes(notes string) error {
 	return nil
 }
 
-// String returns the text of the file. In sections that were used, entries that were not taken are written as retired. Sections
-// that were not used are written unchanged.
+// String returns the text of the file. In a section that File.Section was called for, the entries that Section.Take was not called
+// for are written as retired. Other sections are written unchanged.
 func (f *File) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\nformat %d\n", header, Format)
@@ -240,7 +240,7 @@ func (s *Section) write(b *strings.Builder) {
 	writeLine(s.Key != "", "key %s", withNotes(s.Key, strings.Join(s.KeyFields, " ")))
 
 	for _, e := range s.byNumber() {
-		if e.Retired || s.used && !e.taken {
+		if e.Retired || s.retiresMissing && !e.isDeclared {
 			writeLine(true, "%s", withNotes(e.text(), formatNote("bits", e.Bits), formatNote("was", e.Was))+retiredSuffix)
 			continue
 		}

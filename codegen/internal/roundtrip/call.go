@@ -11,9 +11,9 @@ import (
 )
 
 // This file tests whole calls: through the generated stub, the encoders and the dispatch, into an implementation and back. The
-// implementations of the random packages have no logic: each method calls Do, Give or Stream. tester.testCall puts a scriptedCall
-// into the context, which tells those functions what to return and records their arguments. It then compares both sides, and
-// checks that they share no memory. engine and activation are minimal fakes of a silo.
+// implementations in the randomly generated packages have no logic: each method calls Do, Give or Stream. tester.testCall puts a
+// scriptedCall into the context, which tells those functions what to return and records their arguments. It then compares both
+// sides, and checks that they share no memory. engine and activation are minimal fakes of a silo.
 
 // engine hosts kinds, and sends every call through the encoders if remote is set. It is not safe for concurrent use.
 type engine struct {

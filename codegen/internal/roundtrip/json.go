@@ -14,8 +14,8 @@ import (
 )
 
 // This file tests the JSON form of values, which package transcode derives from the generated schema table. codecTester calls
-// testJSON for each valid encoding, and testMalformedJSON for malformed ones. With a Detour, each JSON value also passes through
-// another process, which decodes and encodes it with generated code of its own language.
+// testJSON for each valid encoding, and testMalformedJSON for malformed ones. If Package.Detour is set, each JSON value also
+// passes through another process, which decodes and encodes it with generated code of its own language.
 
 // typeUse is where a type occurs: in the Args, the Result or the Element of a method.
 type typeUse struct{ kind, method, part string }
@@ -29,7 +29,7 @@ func (p typeUse) typeIn(t *transcode.Table) *transcode.Type {
 }
 
 // testJSON fails unless an encoding survives a round trip through JSON byte for byte: with the JSON as it was written, with its
-// members reordered, and after passing through the Detour.
+// members reordered, and after passing through the external program of Package.Detour, if there is one.
 func (c *codecTester) testJSON(encoded []byte) {
 	text, err := c.json.ToJSON(nil, encoded)
 	if err != nil || !json.Valid(text) {

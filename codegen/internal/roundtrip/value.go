@@ -33,7 +33,7 @@ func idOf(ref reflect.Value) wire.ID { return ref.Interface().(wire.Referrer).Gr
 func isRef(t reflect.Type) bool { return t.Kind() == reflect.Interface && t.Implements(refType) }
 
 // needsClone reports whether a plain copy of a value differs from a decoded one: it shares memory, or holds a time or an error.
-// Times and errors count because the random test packages have location transparency, as all new packages do.
+// Times and errors count because the randomly generated packages have location transparency, as all new packages do.
 func needsClone(t reflect.Type) bool {
 	return containsType(t, nil, func(t reflect.Type) bool {
 		return t.Kind() == reflect.Slice || t.Kind() == reflect.Map || t.Kind() == reflect.Pointer || t == timeType || t == errorType
@@ -251,9 +251,9 @@ type transfer struct {
 	isArgument bool
 }
 
-// diff returns the path to the first difference between two values, or "" if they are the same. It passes inError on to
-// diffErrors, as its parameter returned.
-func (t *tester) diff(want, got reflect.Value, inError bool) string {
+// diff returns the path to the first difference between two values, or "" if they are the same. It passes isReturnedError on to
+// diffErrors.
+func (t *tester) diff(want, got reflect.Value, isReturnedError bool) string {
 	switch {
 	case want.Type() != got.Type():
 		return fmt.Sprintf("the type, %v and %v", want.Type(), got.Type())
@@ -270,7 +270,7 @@ func (t *tester) diff(want, got reflect.Value, inError bool) string {
 	case want.Type() == errorType:
 		a, _ := want.Interface().(error)
 		b, _ := got.Interface().(error)
-		return t.diffErrors(a, b, inError)
+		return t.diffErrors(a, b, isReturnedError)
 	case want.Type() == protoType:
 		if !proto.Equal(want.Interface().(proto.Message), got.Interface().(proto.Message)) || want.IsNil() != got.IsNil() {
 			return "the message"
@@ -298,7 +298,7 @@ func (t *tester) diff(want, got reflect.Value, inError bool) string {
 			return ""
 		}
 
-		return t.diff(want.Elem(), got.Elem(), inError)
+		return t.diff(want.Elem(), got.Elem(), isReturnedError)
 	case reflect.Slice, reflect.Array:
 		if want.Len() != got.Len() {
 			return "the length"
@@ -308,7 +308,7 @@ func (t *tester) diff(want, got reflect.Value, inError bool) string {
 		}
 
 		for n := range want.Len() {
-			if path := t.diff(want.Index(n), got.Index(n), inError); path != "" {
+			if path := t.diff(want.Index(n), got.Index(n), isReturnedError); path != "" {
 				return fmt.Sprintf("[%d]: %s", n, path)
 			}
 		}
@@ -324,13 +324,13 @@ func (t *tester) diff(want, got reflect.Value, inError bool) string {
 			if !got.MapIndex(k).IsValid() {
 				return fmt.Sprintf("key %+v", k)
 			}
-			if path := t.diff(want.MapIndex(k), got.MapIndex(k), inError); path != "" {
+			if path := t.diff(want.MapIndex(k), got.MapIndex(k), isReturnedError); path != "" {
 				return fmt.Sprintf("[%+v]: %s", k, path)
 			}
 		}
 	case reflect.Struct:
 		for n := range want.NumField() {
-			if path := t.diff(want.Field(n), got.Field(n), inError); path != "" {
+			if path := t.diff(want.Field(n), got.Field(n), isReturnedError); path != "" {
 				return want.Type().Field(n).Name + ": " + path
 			}
 		}
@@ -343,10 +343,10 @@ func (t *tester) diff(want, got reflect.Value, inError bool) string {
 	return ""
 }
 
-// diffErrors compares an error with the error that has arrived, and returns the difference or "". returned is set if a method
+// diffErrors compares an error with the error that has arrived, and returns the difference or "". isReturnedError is set if a method
 // returned the error. An error inside a value is decoded with an error table that lacks the error structs that hold errors, so
 // such a struct keeps only its text.
-func (t *tester) diffErrors(want, got error, returned bool) string {
+func (t *tester) diffErrors(want, got error, isReturnedError bool) string {
 	if want == nil || got == nil {
 		if (want == nil) != (got == nil) {
 			return fmt.Sprintf("an error, %v and %v", want, got)
@@ -366,7 +366,7 @@ func (t *tester) diffErrors(want, got error, returned bool) string {
 
 	for _, s := range t.pkg.Structs {
 		errType := reflect.TypeOf(s)
-		if reflect.TypeOf(want) != errType || !returned && holdsError(errType, nil) {
+		if reflect.TypeOf(want) != errType || !isReturnedError && holdsError(errType, nil) {
 			continue
 		}
 
