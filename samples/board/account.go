@@ -172,7 +172,7 @@ func scrub(ctx context.Context, c grains.Caller, l *Leaver) error {
 		if slices.Contains(l.Closed, id) {
 			err = deleteBoard(ctx, c, id)
 		} else {
-			err = removeTraces(ctx, c, id, l.User)
+			err = removeUserData(ctx, c, id, l.User)
 		}
 
 		if err != nil && !errors.Is(err, variable.ErrDeleted) { // the erasure of the last member may already have deleted the board
@@ -183,7 +183,7 @@ func scrub(ctx context.Context, c grains.Caller, l *Leaver) error {
 	return errors.Join(Inbox.Delete(ctx, c, l.User), Boards.Delete(ctx, c, l.User), Offers.Delete(ctx, c, l.User))
 }
 
-func removeTraces(ctx context.Context, c grains.Caller, id, user string) error {
+func removeUserData(ctx context.Context, c grains.Caller, id, user string) error {
 	ctx = variable.WithLevel(ctx, variable.All) // a comment may be on one replica only
 	cards, err := entries(ctx, Assignees.At(c, id))
 	if err != nil {

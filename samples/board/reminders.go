@@ -43,16 +43,16 @@ type Alarm interface {
 	Ring(ctx context.Context, t grains.Tick) error
 }
 
-// duty is an open card that has a due date and is assigned to a member.
+// duty is an assignment with a due date: an open card, the member to whom it is assigned, and when it is due.
 type duty struct {
 	Card, User string
 	Due        int64
 }
 
-// alarm remembers in its state told which notices it has already sent.
+// alarm records which notices it has already sent, so that it sends each only once.
 type alarm struct {
 	grains.Implements[Alarm]
-	told txn.State[[]duty]
+	told txn.State[[]duty] // the assignments for which a notice was sent
 }
 
 func (a *alarm) Ring(ctx context.Context, _ grains.Tick) error { return a.Rearm(ctx) }

@@ -15,7 +15,7 @@ func Rules() []rules.Rule {
 	ownLike := func(_ context.Context, r rules.Request[RoomName], l Like) (bool, error) {
 		return l.Who == r.Principal, r.Key.Check()
 	}
-	wellNamed := func(_ context.Context, _ rules.Request[rules.Single], n RoomName) (bool, error) {
+	validRoomName := func(_ context.Context, _ rules.Request[rules.Single], n RoomName) (bool, error) {
 		return true, n.Check()
 	}
 	return []rules.Rule{
@@ -28,7 +28,7 @@ func Rules() []rules.Rule {
 		rules.CallWith(GetRoom, Room.Say, rules.SignedIn, ownMessage),
 		rules.Read(Messages, rules.SignedIn),
 		rules.Read(Rooms, rules.SignedIn),
-		rules.Add(Rooms, rules.SignedIn, wellNamed),
+		rules.Add(Rooms, rules.SignedIn, validRoomName),
 		rules.Read(Likes, rules.SignedIn),
 		rules.Add(Likes, rules.SignedIn, ownLike),
 		rules.Remove(Likes, rules.SignedIn, ownLike),

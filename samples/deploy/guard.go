@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-// A PodDisruptionBudget counts ready pods, and knows nothing about votes. A silo is ready before it votes, and a voter that was
-// scaled away has no pod at all. So the budget also covers one pod that is not a silo: the guard, which is ready only while the
-// cluster is healthy. While it is not ready, it uses up the budget, and no silo can be evicted. The silos stay ready, and get
-// requests.
+// A PodDisruptionBudget counts ready pods, and knows nothing about the Raft quorum. A silo is ready before it becomes a Raft
+// voter, and a voter whose pod was removed by scaling down is not counted at all. So the budget also covers one pod that is not a
+// silo: the guard, which is ready only while the cluster is healthy. While it is not ready, it uses up the budget, and no silo
+// can be evicted. The silos stay ready, and get requests.
 
 // runGuard serves the guard's probe until the process is ended.
 func runGuard(addr string, c cluster.Config) error {

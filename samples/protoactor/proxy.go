@@ -18,7 +18,7 @@ import (
 // The proxy handles one message at a time, and Score.Add is ordered. So the grain gets each sender's messages in their order.
 func Proxy(score Score) *actor.Props {
 	return actor.PropsFromFunc(func(c actor.Context) {
-		ctx := context.Background() // Each call has 30 seconds.
+		ctx := context.Background() // Without a deadline, each call has the default timeout of 30 seconds.
 
 		switch message := c.Message().(type) {
 		case *wrapperspb.Int64Value:

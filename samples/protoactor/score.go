@@ -67,7 +67,7 @@ func (s *score) Watch(_ context.Context, watcher *actor.PID) error {
 	return nil
 }
 
-// judgeTimeout is how long a judge may take.
+// judgeTimeout is how long AskForBonus waits for the reply of the actor that decides the bonus.
 const judgeTimeout = 5 * time.Second
 
 func (s *score) AskForBonus(ctx context.Context, judge *actor.PID) error {

@@ -58,7 +58,8 @@ func (p provider) post(ctx context.Context, path string, fields map[string]any) 
 	return nil
 }
 
-// webhook passes the result of a payment to its run. No rule guards a handler, so it checks the provider's signature.
+// webhook passes the result of a payment to its run of the saga equipment.Deposit. Rules do not apply to HTTP handlers, so it
+// checks the provider's signature.
 func webhook(c grains.Caller, secret string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 64<<10))

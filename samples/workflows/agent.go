@@ -16,7 +16,7 @@ var Allowed = txn.Signal[bool]("allowed")
 var Agent = txn.Saga("agent",
 	txn.Call(think, nil).Timeout(10*time.Minute),
 	txn.Call(askUser, nil).If(isRisky),
-	txn.Await(Allowed, hearUser, nil).If(isRisky).Timeout(day),
+	txn.Await(Allowed, applyAnswer, nil).If(isRisky).Timeout(day),
 	txn.Call(useTool, nil).If(hasTool).
 		BackTo("think", func(c *Chat) bool { return c.Tool != "done" }))
 
@@ -36,8 +36,8 @@ func askUser(ctx context.Context, _ grains.Caller, _ *Chat) error {
 	return servicesOf(ctx).AskUser(ctx, try.Key, try.Run, Allowed.Round(ctx))
 }
 
-// hearUser applies the user's answer. After a refusal, the tool is not used.
-func hearUser(_ context.Context, _ grains.Caller, c *Chat, allowed bool) error {
+// applyAnswer applies the user's answer. After a refusal, the tool is not used.
+func applyAnswer(_ context.Context, _ grains.Caller, c *Chat, allowed bool) error {
 	if !allowed {
 		c.Tool = ""
 		c.Text = c.Text + "[refused]"

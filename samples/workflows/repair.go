@@ -19,7 +19,8 @@ func takePayment(ctx context.Context, _ grains.Caller, p *Parcel) error {
 	return servicesOf(ctx).Charge(ctx, grains.CallKey(ctx), p.Customer)
 }
 
-// printLabel adds the address to the key. A step keeps its key after a repair, and the carrier may remember its refusal.
+// printLabel adds the address to the idempotency key. A step keeps its key when a paused run is repaired, and the carrier may
+// remember that it has refused that key.
 func printLabel(ctx context.Context, _ grains.Caller, p *Parcel) error {
 	return servicesOf(ctx).PrintLabel(ctx, grains.CallKey(ctx)+"/"+p.Address, p.Address)
 }

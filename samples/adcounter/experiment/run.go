@@ -22,10 +22,12 @@ const waitTimeout = 30 * time.Second
 
 // campaign is the experiment's own record of an advertisement.
 type campaign struct {
-	offer                                adcounter.Offer
+	offer adcounter.Offer
+	// These are numbers of impressions. shownInTime counts those of the first ticks, until the phones have shown enough pages to
+	// fill the order.
 	ordered, shown, shownInTime, counted int
 	// sent is the number of impressions that phones have pushed. fellShort is true if the counter has failed to reach that number
-	// in time.
+	// within waitTimeout.
 	sent      int
 	fellShort bool
 }
@@ -81,7 +83,7 @@ func (r *run) book(ctx context.Context) error {
 	}
 
 	for _, u := range r.users {
-		if err := r.install(ctx, u); err != nil {
+		if err := r.loadOffers(ctx, u); err != nil {
 			return fmt.Errorf("waiting for a phone's first copy: %w", err)
 		}
 	}
@@ -89,7 +91,7 @@ func (r *run) book(ctx context.Context) error {
 	return r.synchronise(ctx, r.users)
 }
 
-func (r *run) install(ctx context.Context, u *user) error {
+func (r *run) loadOffers(ctx context.Context, u *user) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 

@@ -21,7 +21,7 @@ func runLiveDemo(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("live", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	silos := flags.Int("silos", 5, "")
-	addr := flags.String("page", defaultPage, "")
+	addr := flags.String("page", defaultDashboardAddr, "")
 	calm := flags.Bool("calm", false, "")
 
 	if flags.Parse(args) != nil || flags.NArg() > 0 {
@@ -31,7 +31,7 @@ func runLiveDemo(ctx context.Context, args []string, out io.Writer) error {
 		return fmt.Errorf("--silos is %d: give a number from 3 to 64", *silos)
 	}
 	if !actor.Loopback(*addr) {
-		return fmt.Errorf("--page is %q: give a loopback address, such as %s", *addr, defaultPage)
+		return fmt.Errorf("--page is %q: give a loopback address, such as %s", *addr, defaultDashboardAddr)
 	}
 
 	l, err := net.Listen("tcp", *addr)

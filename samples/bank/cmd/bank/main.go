@@ -39,11 +39,11 @@ const usage = `usage: bank serve [--data DIR]
 
 AMOUNT is 12.50, for example. SCHEDULE is a period (24h), the fields of a cron table ("0 6 1 * *"), or never.
 BANK_ADDR is where the silo serves (default ` + defaultAddr + `).
-live runs a busy bank of its own on N silos (default 5), and serves their dashboard at ADDR (default ` + defaultPage + `).
+live runs a busy bank of its own on N silos (default 5), and serves their dashboard at ADDR (default ` + defaultDashboardAddr + `).
 One fault after the other happens to them, unless you say --calm.
 `
 
-const defaultAddr, defaultPage = "127.0.0.1:7410", "127.0.0.1:7480"
+const defaultAddr, defaultDashboardAddr = "127.0.0.1:7410", "127.0.0.1:7480"
 
 // errUsage is the error for arguments that match no command.
 var errUsage = errors.New("no such command")

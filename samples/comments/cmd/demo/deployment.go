@@ -33,7 +33,7 @@ type deployment struct {
 	proxy *httptest.Server
 
 	mu          sync.Mutex
-	links       context.Context // cancelling it ends the requests from and to cutOff
+	links       context.Context // cancelling it ends the requests from and to isolatedRegion
 	cancelLinks context.CancelFunc
 }
 
@@ -139,7 +139,7 @@ func (w *deployment) close() {
 func (w *deployment) link(from, to string) http.Handler {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: w.http[to]})
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
-	if from != cutOff && to != cutOff {
+	if from != isolatedRegion && to != isolatedRegion {
 		return proxy
 	}
 

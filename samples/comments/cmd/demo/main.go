@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// cutOff is the region that loses its links.
-	cutOff = "asia"
+	// isolatedRegion is the region that loses its links.
+	isolatedRegion = "asia"
 	// Each region writes and reads once per round.
 	roundInterval = 200 * time.Millisecond
 	// timeout is the timeout for starting the regions, for a call, and for the wait until the regions agree.
@@ -29,14 +29,14 @@ const (
 )
 
 var (
-	regionNames = []string{"eu", "us", cutOff}
+	regionNames = []string{"eu", "us", isolatedRegion}
 	remarks     = []string{"Cherries and leather.", "Too young?", "Good with lamb.", "Decant it."}
 )
 
 func main() {
 	server := flag.String("server", "bin/comments", "the `program` that was built from samples/comments/cmd/comments")
 	plot := flag.String("plot", "bin/regions-lag.png", "the `file` of the plot, PNG or SVG")
-	cut := flag.Duration("cut", 8*time.Second, "for how long "+cutOff+" is cut off")
+	cut := flag.Duration("cut", 8*time.Second, "for how long "+isolatedRegion+" is cut off")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	err := run(ctx, *server, *plot, *cut)
@@ -83,7 +83,7 @@ func run(ctx context.Context, server, plot string, cut time.Duration) error {
 
 	w.cut()
 	d.lags.cut = time.Since(d.startTime)
-	if err := d.runPhase(ctx, cutOff+" is cut off. Both sides go on writing.", cut); err != nil {
+	if err := d.runPhase(ctx, isolatedRegion+" is cut off. Both sides go on writing.", cut); err != nil {
 		return err
 	}
 
@@ -96,7 +96,7 @@ func run(ctx context.Context, server, plot string, cut time.Duration) error {
 		return err
 	}
 
-	fmt.Printf("\nAll regions show the same %d comments and answers. No write has failed.\n", d.pages[cutOff].Count)
+	fmt.Printf("\nAll regions show the same %d comments and answers. No write has failed.\n", d.pages[isolatedRegion].Count)
 	fmt.Println("No page had an answer without its comment, or a wrong count.")
 	if err := d.lags.draw(plot); err != nil {
 		return err
@@ -137,15 +137,15 @@ func (d *demo) runPhase(ctx context.Context, title string, duration time.Duratio
 // write adds a comment in each region. In every other round, it is a reply to the newest comment from another region.
 func (d *demo) write(ctx context.Context) error {
 	for _, name := range regionNames {
-		var answers, id string
+		var parentID, id string
 		for _, c := range d.pages[name].Comments {
 			if d.rounds%2 == 1 && !strings.HasPrefix(c.Text, name) {
-				answers = c.ID
+				parentID = c.ID
 			}
 		}
 
 		text := name + ": " + remarks[d.rounds%len(remarks)]
-		if err := d.call(ctx, name, "Comment", map[string]string{"text": text, "answers": answers}, &id); err != nil {
+		if err := d.call(ctx, name, "Comment", map[string]string{"text": text, "answers": parentID}, &id); err != nil {
 			return err
 		}
 
@@ -196,7 +196,7 @@ func (d *demo) lag(from, to string) time.Duration {
 // awaitAgreement polls until all regions show the same page, with all comments that were written.
 func (d *demo) awaitAgreement(ctx context.Context) error {
 	differs := func(name string) bool {
-		return !reflect.DeepEqual(d.pages[name], d.pages[cutOff]) || len(d.pages[name].Comments) != d.rounds*len(regionNames)
+		return !reflect.DeepEqual(d.pages[name], d.pages[isolatedRegion]) || len(d.pages[name].Comments) != d.rounds*len(regionNames)
 	}
 	for end := time.Now().Add(timeout); slices.ContainsFunc(regionNames, differs); time.Sleep(roundInterval) {
 		if time.Now().After(end) {

@@ -16,8 +16,8 @@ var curves = [...]struct {
 	dashes   []vg.Length
 }{
 	{"eu", "us", color.RGBA{0x00, 0x9e, 0x73, 0xff}, nil},
-	{"eu", cutOff, color.RGBA{0xd5, 0x5e, 0x00, 0xff}, nil},
-	{cutOff, "eu", color.RGBA{0x00, 0x72, 0xb2, 0xff}, []vg.Length{5, 5}},
+	{"eu", isolatedRegion, color.RGBA{0xd5, 0x5e, 0x00, 0xff}, nil},
+	{isolatedRegion, "eu", color.RGBA{0x00, 0x72, 0xb2, 0xff}, []vg.Length{5, 5}},
 }
 
 // lags has the lag of each curve over time. Times count from the first round.
@@ -56,7 +56,7 @@ func (l *lags) draw(file string) error {
 
 	band.Color, band.LineStyle.Color = color.Gray{0xe8}, color.Transparent
 	p.Add(band)
-	p.Legend.Add(cutOff+" is cut off", band)
+	p.Legend.Add(isolatedRegion+" is cut off", band)
 
 	for i, c := range curves {
 		line, err := plotter.NewLine(l.points[i])

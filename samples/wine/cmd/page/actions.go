@@ -21,7 +21,7 @@ import (
 const actionTimeout = time.Minute
 
 // actions returns the functions that the script can call. All except jpeg return a promise, which is rejected with the result of
-// failure.
+// errorToJS.
 func actions(s *shopper.Shopper) map[string]any {
 	return map[string]any{
 		"addFavorite": action(func(ctx context.Context, id js.Value) error {
@@ -37,8 +37,10 @@ func actions(s *shopper.Shopper) map[string]any {
 			return s.RemoveShared(ctx, wine.WineID(id.String()))
 		}),
 		"toast":  action(func(ctx context.Context, _ js.Value) error { return s.Toast(ctx) }),
-		"invite": query(func(ctx context.Context, _ js.Value) (any, error) { return meeting(s.Invite(ctx)) }),
-		"accept": query(func(ctx context.Context, text js.Value) (any, error) { return meeting(s.Accept(ctx, text.String())) }),
+		"invite": asyncFunc(func(ctx context.Context, _ js.Value) (any, error) { return meetingToJS(s.Invite(ctx)) }),
+		"accept": asyncFunc(func(ctx context.Context, text js.Value) (any, error) {
+			return meetingToJS(s.Accept(ctx, text.String()))
+		}),
 		"addPhoto": action(func(ctx context.Context, array js.Value) error {
 			jpeg := make([]byte, array.Length())
 			js.CopyBytesToGo(jpeg, array)
@@ -66,15 +68,16 @@ func actions(s *shopper.Shopper) map[string]any {
 	}
 }
 
-// meeting converts an edge.Meeting, which is the handshake of a direct connection to another device, to an object for the script.
-func meeting(m *edge.Meeting, err error) (any, error) {
+// meetingToJS converts an edge.Meeting, which is the handshake of a direct connection to another device, to an object for the
+// script.
+func meetingToJS(m *edge.Meeting, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
 
 	return map[string]any{
 		"text": m.Text(),
-		"wait": query(func(context.Context, js.Value) (any, error) { return m.Wait(context.Background()) }), // it expires by itself
+		"wait": asyncFunc(func(context.Context, js.Value) (any, error) { return m.Wait(context.Background()) }), // it expires by itself
 		"end": action(func(context.Context, js.Value) error {
 			m.End()
 			return nil
@@ -82,14 +85,14 @@ func meeting(m *edge.Meeting, err error) (any, error) {
 	}, nil
 }
 
-// action is a query without a result.
+// action is like asyncFunc, for a function without a result.
 func action(f func(context.Context, js.Value) error) js.Func {
-	return query(func(ctx context.Context, arg js.Value) (any, error) { return nil, f(ctx, arg) })
+	return asyncFunc(func(ctx context.Context, arg js.Value) (any, error) { return nil, f(ctx, arg) })
 }
 
-// query wraps f as a JavaScript function of one argument that returns a promise. f runs on its own goroutine, because a callback
-// must not block.
-func query(f func(ctx context.Context, arg js.Value) (any, error)) js.Func {
+// asyncFunc wraps f as a JavaScript function of one argument that returns a promise. f runs on its own goroutine, because a
+// callback must not block.
+func asyncFunc(f func(ctx context.Context, arg js.Value) (any, error)) js.Func {
 	return js.FuncOf(func(_ js.Value, args []js.Value) any {
 		arg := append(args, js.Undefined())[0]
 		promise := js.Global().Get("Promise").Call("withResolvers")
@@ -98,7 +101,7 @@ func query(f func(ctx context.Context, arg js.Value) (any, error)) js.Func {
 			defer cancel()
 
 			if result, err := f(ctx, arg); err != nil {
-				promise.Call("reject", failure(err))
+				promise.Call("reject", errorToJS(err))
 			} else {
 				promise.Call("resolve", result)
 			}
@@ -117,8 +120,8 @@ var errorKinds = []struct {
 	{"inUse", edge.ErrInUse}, {"noMoney", wine.ErrNoMoney}, {"noBottle", wine.ErrNoBottle},
 }
 
-// failure converts an error to an object for the script, with its kind and its message. Nil becomes null.
-func failure(err error) any {
+// errorToJS converts an error to an object for the script, with its kind and its message. Nil becomes null.
+func errorToJS(err error) any {
 	if err == nil {
 		return nil
 	}

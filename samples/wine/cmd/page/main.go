@@ -26,7 +26,7 @@ func main() {
 	user := wine.UserID(page.Get("customer").String())
 	s, err := open(ctx, user)
 	if err != nil {
-		page.Call("fail", failure(err))
+		page.Call("fail", errorToJS(err))
 		select {} // the browser may still call back into the program
 	}
 

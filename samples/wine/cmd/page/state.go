@@ -10,7 +10,7 @@ import (
 // stateToJS converts a state to the types that package js can pass to JavaScript.
 func stateToJS(s shopper.State) map[string]any {
 	d := map[string]any{
-		"offline": failure(s.Offline), "storage": failure(s.Storage), "peers": s.Peers, "pending": s.Pending, "complete": s.Complete,
+		"offline": errorToJS(s.Offline), "storage": errorToJS(s.Storage), "peers": s.Peers, "pending": s.Pending, "complete": s.Complete,
 		"favorites": wines(s.Favorites), "recs": wines(s.Recs), "photos": list(s.Photos, photo),
 		"friends": list(s.Friends, func(name string) any { return name }),
 		"orders": list(s.Orders, func(o wine.Order) any {

@@ -145,7 +145,7 @@ func (d *demo) drive(ctx context.Context) (err error) {
 
 	// Photographs come first. If they came later, their favourites would make the silos recompute the recommendations of all
 	// users once more.
-	for _, part := range []func(context.Context) error{d.photographs, d.measure, d.rateRest, d.buy, d.checkAll} {
+	for _, part := range []func(context.Context) error{d.uploadPhotos, d.measureHitRate, d.rateHeldOut, d.buy, d.checkAll} {
 		if err := part(ctx); err != nil {
 			return err
 		}
@@ -226,11 +226,11 @@ func (d *demo) awaitConvergence(ctx context.Context, name string, want *expectat
 	return recs, err
 }
 
-// measure loads all ratings except the held-out ones, and measures how many held-out wines are recommended.
-func (d *demo) measure(ctx context.Context) error {
+// measureHitRate loads all ratings except the held-out ones, and measures how many held-out wines are recommended.
+func (d *demo) measureHitRate(ctx context.Context) error {
 	expected := make(chan *expectation, 1)
 	go func() { expected <- expect(d.album.favorites(d.in.training), nil) }() // while the cluster computes the same
-	if err := d.rate(ctx, "load ratings but those held out", d.in.first); err != nil {
+	if err := d.rate(ctx, "load ratings but those held out", d.in.trainingRatings); err != nil {
 		return err
 	}
 
@@ -249,11 +249,11 @@ func (d *demo) measure(ctx context.Context) error {
 	return nil
 }
 
-// rateRest loads the held-out ratings, and waits for the views and recommendations to catch up.
-func (d *demo) rateRest(ctx context.Context) error {
+// rateHeldOut loads the held-out ratings, and waits for the views and recommendations to catch up.
+func (d *demo) rateHeldOut(ctx context.Context) error {
 	expected := make(chan *expectation, 1)
 	go func() { expected <- expect(d.album.favorites(d.in.favorites), nil) }()
-	if err := d.rate(ctx, "load the rest", d.in.rest); err != nil {
+	if err := d.rate(ctx, "load the rest", d.in.heldOutRatings); err != nil {
 		return err
 	}
 
@@ -262,8 +262,8 @@ func (d *demo) rateRest(ctx context.Context) error {
 	return err
 }
 
-// photographs uploads pictures, waits until they are classified, and removes some of them and of their favourites.
-func (d *demo) photographs(ctx context.Context) (err error) {
+// uploadPhotos uploads pictures, waits until they are classified, and removes some of them and of their favourites.
+func (d *demo) uploadPhotos(ctx context.Context) (err error) {
 	d.album, err = d.in.uploads(d.options.seed)
 	if err != nil {
 		return err
@@ -288,7 +288,7 @@ func (d *demo) buy(ctx context.Context) error {
 	m := newPurchaseDriver(d.in, d.client, d.options.seed, d.options.buyers, d.options.purchases)
 	d.purchaseDriver = m
 	s := d.progress.startStep("fill cellars and wallets", len(m.stock)+len(m.accounts))
-	if err := m.open(ctx, s); err != nil {
+	if err := m.fillCellarsAndWallets(ctx, s); err != nil {
 		return err
 	}
 

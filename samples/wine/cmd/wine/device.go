@@ -49,8 +49,8 @@ func (d *device) open(ctx context.Context, dir, url string, width, height int) {
 	})
 }
 
-// quoted returns a value as a JavaScript literal.
-func quoted(v any) []byte {
+// jsLiteral returns a value as a JavaScript literal.
+func jsLiteral(v any) []byte {
 	b, _ := json.Marshal(v) // cannot fail for strings, numbers, and slices of them
 	return b
 }
@@ -62,7 +62,7 @@ func (d *device) await(ctx context.Context, format string, args ...any) {
 
 // awaitText waits until an element is visible and contains text.
 func (d *device) awaitText(ctx context.Context, selector, text string) {
-	d.await(ctx, "(e => e.checkVisibility() && e.innerText.includes(%s))(document.querySelector(%s))", quoted(text), quoted(selector))
+	d.await(ctx, "(e => e.checkVisibility() && e.innerText.includes(%s))(document.querySelector(%s))", jsLiteral(text), jsLiteral(selector))
 }
 
 func (d *device) eval(ctx context.Context, script string, result any) {
@@ -75,7 +75,7 @@ func (d *device) click(ctx context.Context, selector string) {
 
 // clickInRow clicks the button of an action in the row of a list.
 func (d *device) clickInRow(ctx context.Context, list, id, action string) {
-	d.click(ctx, fmt.Sprintf("#%s [data-id=%s][data-action=%s]", list, quoted(id), action))
+	d.click(ctx, fmt.Sprintf("#%s [data-id=%s][data-action=%s]", list, jsLiteral(id), action))
 }
 
 func rowsOf(list string) string {
@@ -90,7 +90,7 @@ func (d *device) rows(ctx context.Context, list string) (ids []string) {
 
 // awaitRows waits until a list has exactly these ids.
 func (d *device) awaitRows(ctx context.Context, list string, ids []string) {
-	d.await(ctx, "%s.join() == %s.join()", rowsOf(list), quoted(append([]string{}, slices.Sorted(slices.Values(ids))...)))
+	d.await(ctx, "%s.join() == %s.join()", rowsOf(list), jsLiteral(append([]string{}, slices.Sorted(slices.Values(ids))...)))
 }
 
 // addFavorite searches the catalogue for a wine, and adds it.
@@ -101,12 +101,12 @@ func (d *device) addFavorite(ctx context.Context, id, title string) {
 }
 
 // reload reloads the page, and returns how many milliseconds it took to draw the stored data.
-func (d *device) reload(ctx context.Context) (firstOutput float64) {
+func (d *device) reload(ctx context.Context) (ms float64) {
 	d.do(func() error { return d.page.Reload(ctx) })
-	return d.firstOutput(ctx)
+	return d.firstDrawMillis(ctx)
 }
 
-func (d *device) firstOutput(ctx context.Context) (ms float64) {
+func (d *device) firstDrawMillis(ctx context.Context) (ms float64) {
 	d.await(ctx, "window.firstOutput")
 	d.eval(ctx, "window.firstOutput", &ms)
 	return ms

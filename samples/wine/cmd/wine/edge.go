@@ -152,7 +152,7 @@ func (w *webShop) open(ctx context.Context) (err error) {
 
 	ratings := map[string][]wine.Rating{}
 	for _, user := range w.in.users {
-		ratings[user] = slices.Concat(w.in.first[user], w.in.rest[user])
+		ratings[user] = slices.Concat(w.in.trainingRatings[user], w.in.heldOutRatings[user])
 	}
 
 	if err := w.rate(ctx, "load ratings", ratings); err != nil {

@@ -70,7 +70,7 @@ func TestEnterStopsAndStartsTheSilos(t *testing.T) {
 
 func TestPageIsServedOnLoopbackOnly(t *testing.T) {
 	t.Parallel()
-	require.ErrorContains(t, admitCustomers(new(silo.Config), siloOptions{web: "192.0.2.1:80", site: "site"}, nil), "not a loopback address")
+	require.ErrorContains(t, authorizeCustomers(new(silo.Config), siloOptions{web: "192.0.2.1:80", site: "site"}, nil), "not a loopback address")
 }
 
 func TestPageLeavesImageProcessingOut(t *testing.T) {

@@ -27,8 +27,8 @@ import (
 const (
 	// purchasesPerGuestOrder is how many purchases there are for each order of a guest.
 	purchasesPerGuestOrder = 20
-	// faultyPayments is the share of its requests that the payment service mishandles.
-	faultyPayments = 0.25
+	// paymentFaultRate is the share of its requests that the payment service mishandles.
+	paymentFaultRate = 0.25
 	// orderTimeout bounds the wait for one order.
 	orderTimeout = 2 * time.Minute
 )
@@ -40,7 +40,7 @@ func servePayments(seed uint64) (_ *payment.Server, url string, stop func() erro
 		return nil, "", nil, fmt.Errorf("start the payment service: %w", err)
 	}
 
-	service := payment.NewServer(seed, faultyPayments)
+	service := payment.NewServer(seed, paymentFaultRate)
 	server := &http.Server{Handler: service, ReadTimeout: 10 * time.Second}
 	go func() { _ = server.Serve(l) }() // runs until stop is called; if it ends earlier, the orders fail their checks
 

@@ -99,8 +99,8 @@ type input struct {
 	favorites map[string][]string // by user
 	// training and heldOut split favorites for measuring the hit rate.
 	training, heldOut map[string][]string
-	// first holds the ratings that are loaded before the measurement, and rest holds the held-out ratings.
-	first, rest map[string][]wine.Rating
+	// trainingRatings are loaded before the hit rate is measured, and heldOutRatings afterwards.
+	trainingRatings, heldOutRatings map[string][]wine.Rating
 }
 
 func (in *input) isRealData() bool { return in.dir != builtin }
@@ -112,7 +112,10 @@ func load(dir string, seed uint64, maxUsers int) (*input, error) {
 		return nil, err
 	}
 
-	in := &input{dir: dir, catalogue: c, favorites: c.Favorites(), first: map[string][]wine.Rating{}, rest: map[string][]wine.Rating{}}
+	in := &input{
+		dir: dir, catalogue: c, favorites: c.Favorites(),
+		trainingRatings: map[string][]wine.Rating{}, heldOutRatings: map[string][]wine.Rating{},
+	}
 	ratings := c.RatingsByUser()
 	in.users = slices.Sorted(maps.Keys(ratings))
 	if maxUsers > 0 && maxUsers < len(in.users) {
@@ -126,9 +129,9 @@ func load(dir string, seed uint64, maxUsers int) (*input, error) {
 	in.training, in.heldOut = walk.HoldOut(in.favorites, seed)
 	for _, user := range in.users {
 		for _, r := range ratings[user] {
-			part := in.first
+			part := in.trainingRatings
 			if slices.Contains(in.heldOut[user], r.Wine) {
-				part = in.rest
+				part = in.heldOutRatings
 			}
 			part[user] = append(part[user], wine.Rating{Wine: wine.WineID(r.Wine), Stars: r.Stars})
 		}

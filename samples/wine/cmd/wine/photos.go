@@ -43,8 +43,8 @@ func (in *input) uploads(seed uint64) (album, error) {
 	source := func() *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(len(all)))) }
 	known, unseen := splitPhotographs(in.catalogue, seed)
 	for _, part := range []struct {
-		wines []string
-		named bool
+		wines   []string
+		isKnown bool
 	}{{known, true}, {unseen, false}} {
 		for _, id := range part.wines {
 			photo, err := in.catalogue.Photo(id)
@@ -58,7 +58,7 @@ func (in *input) uploads(seed uint64) (album, error) {
 			}
 
 			u := &upload{user: owner(), jpeg: jpeg}
-			if part.named {
+			if part.isKnown {
 				u.wine = wine.WineID(id)
 			}
 

@@ -116,8 +116,8 @@ func newPurchaseDriver(in *input, c grains.Caller, seed uint64, buyers, total in
 	return m
 }
 
-// open fills the cellars and wallets. Each call is a transaction, so it can be retried under its id.
-func (m *purchaseDriver) open(ctx context.Context, s *step) error {
+// fillCellarsAndWallets adds the initial bottles and money. Each call is a transaction, so it can be retried under its id.
+func (m *purchaseDriver) fillCellarsAndWallets(ctx context.Context, s *step) error {
 	type fill func(ctx context.Context) error
 	var fills []fill
 	for id, bottles := range m.stock {

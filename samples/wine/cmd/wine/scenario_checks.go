@@ -33,7 +33,7 @@ func (s *devicesScenario) checkCustomer(ctx context.Context, want *expectation, 
 		if err != nil {
 			return err
 		}
-		uploads += strings.Count(string(log), uploadLogged)
+		uploads += strings.Count(string(log), uploadLogMessage)
 	}
 
 	if uploads != 1 {

@@ -35,7 +35,7 @@ func byMessage(ctx context.Context, from, to *device) {
 	from.await(ctx, `$("offer-text").value`)
 	from.eval(ctx, `$("offer-text").value`, &text)
 	message := "Here you are: " + regexp.MustCompile(".{60}").ReplaceAllString(text, "$0\n") + ". Cheers!"
-	to.eval(ctx, fmt.Sprintf(`$("pasted").value = %s`, quoted(message)), nil)
+	to.eval(ctx, fmt.Sprintf(`$("pasted").value = %s`, jsLiteral(message)), nil)
 	to.click(ctx, "#connect")
 }
 
@@ -63,6 +63,6 @@ func byCamera(ctx context.Context, from, to *device) {
 		return err
 	})
 
-	to.eval(ctx, fmt.Sprintf(camera, quoted(screen), quoted(center)), nil)
+	to.eval(ctx, fmt.Sprintf(camera, jsLiteral(screen), jsLiteral(center)), nil)
 	to.click(ctx, "#scan")
 }

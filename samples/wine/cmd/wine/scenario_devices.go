@@ -19,7 +19,7 @@ import (
 // browsers, waits for what they must show, and returns a note for the progress output. After the first error the devices do
 // nothing, and scenarioRunner.execute reports it.
 
-// reloadAfter is how many writes of the burst are acknowledged before the page is reloaded.
+// reloadAfter is how many writes are acknowledged before reloadInBurst reloads the page.
 const reloadAfter = 10
 
 // devicesScenario is the scenario of one customer with two browsers, which keep working while all silos are stopped.
@@ -76,7 +76,7 @@ func (s *devicesScenario) signIn(ctx context.Context) string {
 	s.forEachDevice(func(d *device) {
 		d.await(ctx, "navigator.serviceWorker.controller")
 		d.click(ctx, "#login button")
-		times = append(times, d.firstOutput(ctx))
+		times = append(times, d.firstDrawMillis(ctx))
 	})
 
 	s.forEachDevice(func(d *device) {
@@ -205,7 +205,7 @@ func (s *devicesScenario) reloadInBurst(ctx context.Context) string {
 	wines = without(wines, slices.Concat(s.favorites, s.removed, []string{s.photoWine})...)
 	s.check(len(wines) > 0, "the catalogue has too few wines: give other --data")
 	wines = wines[:min(len(wines), wine.MaxFavorites-len(s.favorites)-1)] // the photograph adds one
-	s.laptop.eval(ctx, fmt.Sprintf(burst, quoted(wines)), nil)
+	s.laptop.eval(ctx, fmt.Sprintf(burst, jsLiteral(wines)), nil)
 	s.laptop.await(ctx, "sessionStorage.acknowledged >= %d", reloadAfter)
 	s.laptop.reload(ctx)
 	var acknowledged int
@@ -217,7 +217,7 @@ func (s *devicesScenario) reloadInBurst(ctx context.Context) string {
 
 	// The interrupted write may have been applied fully, partly or not at all. Repeating it makes the state certain.
 	s.favorites = append(s.favorites, wines[:min(acknowledged+1, len(wines))]...)
-	s.laptop.eval(ctx, fmt.Sprintf("page.shop.addFavorite(%s)", quoted(wines[acknowledged%len(wines)])), nil)
+	s.laptop.eval(ctx, fmt.Sprintf("page.shop.addFavorite(%s)", jsLiteral(wines[acknowledged%len(wines)])), nil)
 	s.awaitFavorites(ctx, s.laptop)
 
 	return fmt.Sprintf("%d writes were acknowledged, and none of those is lost", acknowledged)

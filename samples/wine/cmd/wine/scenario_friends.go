@@ -34,7 +34,7 @@ func addFriends(in *input) error {
 		in.favorites[name] = slices.Clone(in.favorites[user][:favoritesEach])
 
 		for _, id := range in.favorites[name] {
-			in.first[name] = append(in.first[name], wine.Rating{Wine: wine.WineID(id), Stars: 5})
+			in.trainingRatings[name] = append(in.trainingRatings[name], wine.Rating{Wine: wine.WineID(id), Stars: 5})
 		}
 
 		names = names[1:]
@@ -194,7 +194,7 @@ func (p *friendsScenario) carolHasNothing(ctx context.Context) {
 
 	for d, want := range map[*device]bool{p.bob: true, p.carol: false} {
 		var got bool
-		d.eval(ctx, fmt.Sprintf("%s.some(wine => received.includes(wine))", quoted(p.shared)), &got)
+		d.eval(ctx, fmt.Sprintf("%s.some(wine => received.includes(wine))", jsLiteral(p.shared)), &got)
 		p.check(got == want, "that %s has received wines of the list is %v, and should be %v", d.name, got, want)
 	}
 }

@@ -52,7 +52,7 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 	}
 
 	if o.web != "" {
-		if err := admitCustomers(&config, o, c); err != nil {
+		if err := authorizeCustomers(&config, o, c); err != nil {
 			return err
 		}
 	}

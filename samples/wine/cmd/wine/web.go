@@ -22,12 +22,12 @@ const (
 	secretVariable = "WINE_SECRET"
 	// shopName is the common name of the shop's own certificates, if the silos get any.
 	shopName = "shop"
-	// uploadLogged is the message that a silo logs for each upload by a customer.
-	uploadLogged = "a customer uploads a photograph"
+	// uploadLogMessage is the message that a silo logs for each upload by a customer.
+	uploadLogMessage = "a customer uploads a photograph"
 )
 
-// admitCustomers restricts what browsers may do.
-func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) error {
+// authorizeCustomers restricts what browsers may do.
+func authorizeCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) error {
 	c.Secret = os.Getenv(secretVariable)
 	switch {
 	case !actor.Loopback(o.web):
@@ -51,7 +51,7 @@ func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) e
 		}
 
 		if call.Method == "Upload" {
-			c.Logger.Info(uploadLogged, "customer", call.Principal)
+			c.Logger.Info(uploadLogMessage, "customer", call.Principal)
 		}
 
 		return checkWines(ctx, call)
@@ -72,9 +72,9 @@ func isShop(ctx context.Context, principal string) bool {
 	return !grains.OriginOf(ctx).Session && (principal == "" || principal == shopName)
 }
 
-// customers configures the sessions of the page. A customer's principal is the key of their data, so there is no Prefix.
-// Customers do not begin transactions themselves: the User grain does.
-var customers = silo.EdgeConfig{RefuseAnonymous: true, Reserved: []string{shopName}, NoBlocks: true}
+// edgeConfig configures the sessions of the page. A customer's principal is the key of their data, so
+// EdgeConfig.Prefix is not set. Customers do not begin transactions themselves: the User grain does.
+var edgeConfig = silo.EdgeConfig{RefuseAnonymous: true, Reserved: []string{shopName}, NoBlocks: true}
 
 // serveWeb serves the page and its edge nodes until stop is called.
 func serveWeb(s *silo.Silo, o siloOptions) (stop func() error, err error) {
@@ -83,7 +83,7 @@ func serveWeb(s *silo.Silo, o siloOptions) (stop func() error, err error) {
 		return nil, fmt.Errorf("--web %s: %w", o.web, err)
 	}
 
-	server := &http.Server{Handler: site.Handler(o.site, s.Edges(site.Who, customers)), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: site.Handler(o.site, s.Edges(site.Who, edgeConfig)), ReadHeaderTimeout: 10 * time.Second}
 	go server.Serve(l) // until Close
 	return server.Close, nil
 }

@@ -11,8 +11,8 @@ const (
 	builtinUsers = 600
 	// ratingsMin and ratingsSpread bound how many wines an invented user rates.
 	ratingsMin, ratingsSpread = 6, 14
-	// ownTaste is how often a wine is picked from the user's own cluster.
-	ownTaste = 0.75
+	// ownClusterShare is the probability that a wine is picked from the user's own taste cluster: see tasteCluster.
+	ownClusterShare = 0.75
 )
 
 // Builtin returns a catalogue that needs no files: [builtinWines], which are real
@@ -71,7 +71,7 @@ func (c *Catalogue) inventRatings(rng *rand.Rand) {
 		rated := make(map[int]bool)
 		for range ratingsMin + rng.IntN(ratingsSpread) {
 			cluster := ownCluster
-			if rng.Float64() >= ownTaste {
+			if rng.Float64() >= ownClusterShare {
 				cluster = rng.IntN(len(clusters))
 			}
 
@@ -97,9 +97,9 @@ func (c *Catalogue) inventRatings(rng *rand.Rand) {
 }
 
 // randomStars returns a random rating: around 4.2 stars for a wine from the user's own cluster, and 3.2 otherwise.
-func randomStars(rng *rand.Rand, isOwnTaste bool) float64 {
+func randomStars(rng *rand.Rand, isOwnCluster bool) float64 {
 	mean := 3.2
-	if isOwnTaste {
+	if isOwnCluster {
 		mean = 4.2
 	}
 

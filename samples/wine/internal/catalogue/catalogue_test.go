@@ -283,11 +283,11 @@ func TestBuiltin(t *testing.T) {
 	require.Len(t, a.Photographed(), len(a.Wines))
 	require.Greater(t, len(a.Favorites()), 300)
 
-	type opinion struct{ user, wine string }
-	seen := map[opinion]bool{}
+	type ratingKey struct{ user, wine string }
+	seen := map[ratingKey]bool{}
 	for _, r := range a.Ratings {
-		require.False(t, seen[opinion{r.User, r.Wine}])
-		seen[opinion{r.User, r.Wine}] = true
+		require.False(t, seen[ratingKey{r.User, r.Wine}])
+		seen[ratingKey{r.User, r.Wine}] = true
 		require.True(t, r.Stars >= 1 && r.Stars <= 5)
 	}
 

@@ -30,20 +30,20 @@ const (
 func drawLabel(w Wine, rng *rand.Rand) []byte {
 	img := image.NewRGBA(image.Rect(0, 0, labelWidth, labelHeight))
 	fill(img, img.Bounds(), randomColor(rng, 40, 120))
-	glass := image.Rect(14+rng.IntN(16), 0, labelWidth-14-rng.IntN(16), labelHeight)
-	fill(img, glass, randomColor(rng, 5, 60))
-	fill(img, image.Rect(glass.Min.X+8, 0, glass.Min.X+14, labelHeight), randomColor(rng, 90, 140)) // a reflection
+	bottle := image.Rect(14+rng.IntN(16), 0, labelWidth-14-rng.IntN(16), labelHeight)
+	fill(img, bottle, randomColor(rng, 5, 60))
+	fill(img, image.Rect(bottle.Min.X+8, 0, bottle.Min.X+14, labelHeight), randomColor(rng, 90, 140)) // a reflection
 
 	paper := randomColor(rng, 185, 250)
 	ink := randomColor(rng, 0, 90)
-	second := randomColor(rng, 0, 90)
+	nameInk := randomColor(rng, 0, 90)
 	if rng.IntN(4) == 0 {
 		paper = randomColor(rng, 30, 100)
 		ink = randomColor(rng, 190, 255)
-		second = randomColor(rng, 190, 255)
+		nameInk = randomColor(rng, 190, 255)
 	}
 	top := 30 + rng.IntN(60)
-	label := image.Rect(glass.Min.X+4, top, glass.Max.X-4, min(labelHeight-10, top+190+rng.IntN(60)))
+	label := image.Rect(bottle.Min.X+4, top, bottle.Max.X-4, min(labelHeight-10, top+190+rng.IntN(60)))
 	fill(img, label, paper)
 	drawPattern(img, label.Inset(2), rng, paper)
 	drawFrame(img, label.Inset(5+rng.IntN(4)), 1+rng.IntN(4), ink)
@@ -56,7 +56,7 @@ func drawLabel(w Wine, rng *rand.Rand) []byte {
 	}
 	drawEmblem(img, emblem, rng, ink, randomColor(rng, 60, 200))
 	drawText(img, label, textTop, 1+rng.Float64()*0.6, ink, w.Winery)
-	drawText(img, label, textTop+34, 1.2+rng.Float64()*0.8, second, w.Name)
+	drawText(img, label, textTop+34, 1.2+rng.Float64()*0.8, nameInk, w.Name)
 	drawText(img, label, textTop+68, 1, ink, w.Country+" "+w.Type)
 
 	var buf bytes.Buffer
@@ -120,18 +120,18 @@ func drawFrame(img draw.Image, r image.Rectangle, width int, c color.Color) {
 func drawEmblem(img *image.RGBA, center image.Point, rng *rand.Rand, ink, accent color.RGBA) {
 	radius := 18 + 18*rng.Float64()
 	points := float64(2 + rng.IntN(7))
-	bulge := 0.2 + 0.5*rng.Float64()
+	amplitude := 0.2 + 0.5*rng.Float64()
 	rotation := rng.Float64() * 2 * math.Pi
-	squeeze := 0.7 + 0.6*rng.Float64()
-	hollow := rng.Float64() * 0.8
+	xScale := 0.7 + 0.6*rng.Float64()
+	innerRatio := rng.Float64() * 0.8
 	for y := -45; y <= 45; y++ {
 		for x := -60; x <= 60; x++ {
-			r := math.Hypot(float64(x)*squeeze, float64(y))
+			r := math.Hypot(float64(x)*xScale, float64(y))
 			phi := math.Atan2(float64(y), float64(x))
-			edge := radius * (1 + bulge*math.Cos(points*phi+rotation)) / (1 + bulge/2)
+			edge := radius * (1 + amplitude*math.Cos(points*phi+rotation)) / (1 + amplitude/2)
 			switch {
 			case r > edge:
-			case r > edge*hollow:
+			case r > edge*innerRatio:
 				img.SetRGBA(center.X+x, center.Y+y, ink)
 			default:
 				img.SetRGBA(center.X+x, center.Y+y, accent)

@@ -142,8 +142,8 @@ func (c *Catalogue) loadRatings(dir string) error {
 		return err
 	}
 
-	type opinion struct{ user, wine string }
-	seen := make(map[opinion]int)
+	type ratingKey struct{ user, wine string }
+	seen := make(map[ratingKey]int)
 	users := make(map[string]string) // interns user ids, so that there is one string per user instead of one per rating
 	for row, err := range t.Rows() {
 		if err != nil {
@@ -155,7 +155,7 @@ func (c *Catalogue) loadRatings(dir string) error {
 			return err
 		}
 
-		key := opinion{r.User, r.Wine}
+		key := ratingKey{r.User, r.Wine}
 		if first, ok := seen[key]; ok {
 			return row.Fault("WineID", fmt.Errorf("rated by user %s in line %d already: %w", r.User, first, ErrTwice), "remove one of the two")
 		}

@@ -36,8 +36,8 @@ func (w warp) plausible() bool {
 		math.Abs(w.angle) < maxAngle && math.Abs(w.dx) < maxShift && math.Abs(w.dy) < maxShift
 }
 
-// A level is a normalised picture at one resolution. For a known photograph, it also stores the gradients next to each value, for
-// the alignment.
+// A level is one level of an image pyramid: a normalised picture at one resolution. For a known photograph, it also stores the
+// gradients next to each value, for the alignment.
 type level struct {
 	p   plane
 	gxy [][3]float32 // the value, and its horizontal and vertical gradients
@@ -92,10 +92,10 @@ const unknowns, affineUnknowns = 7, 8
 
 // refine improves the warp of upload onto known by at most rounds Gauss-Newton
 // steps. It reports false when the pictures have nothing in common there.
-func refine(upload, known level, w warp, rounds int) (warp, bool) {
-	for range rounds {
-		normal, right := w.project(equations(upload.p, &known, w.affine()))
-		s, ok := solve(&normal, right)
+func refine(upload, known level, w warp, maxIterations int) (warp, bool) {
+	for range maxIterations {
+		normal, rhs := w.project(equations(upload.p, &known, w.affine()))
+		s, ok := solve(&normal, rhs)
 		gain := s[5]
 		if !ok || gain < 0.1 {
 			return w, false
@@ -133,7 +133,7 @@ func refine(upload, known level, w warp, rounds int) (warp, bool) {
 // project turns equations for an affine step into equations for a step of w, by
 // the derivatives of the affine map.
 func (w warp) project(affine [affineUnknowns][affineUnknowns]float64,
-	affineRight [affineUnknowns]float64) (normal [unknowns][unknowns]float64, right [unknowns]float64) {
+	affineRHS [affineUnknowns]float64) (normal [unknowns][unknowns]float64, rhs [unknowns]float64) {
 	sin, cos := math.Sincos(w.angle)
 	derivative := [unknowns][affineUnknowns]float64{ // of a, b, dx, c, d, dy, gain, offset
 		{-sin * w.sx, -cos * w.sy, 0, cos * w.sx, -sin * w.sy, 0, 0, 0},
@@ -147,7 +147,7 @@ func (w warp) project(affine [affineUnknowns][affineUnknowns]float64,
 
 	for i, di := range derivative {
 		for m, x := range di {
-			right[i] += x * affineRight[m]
+			rhs[i] += x * affineRHS[m]
 		}
 
 		for k := i; k < unknowns; k++ {
@@ -159,7 +159,7 @@ func (w warp) project(affine [affineUnknowns][affineUnknowns]float64,
 		}
 	}
 
-	return normal, right
+	return normal, rhs
 }
 
 // equations sums up the normal equations of
@@ -168,7 +168,10 @@ func (w warp) project(affine [affineUnknowns][affineUnknowns]float64,
 //
 // over the points that both pictures have. Their unknowns are gain·step (six), gain and offset; only the upper half of the matrix
 // is set. v is the same along a row, so it is multiplied in once per row.
-func equations(p plane, known *level, w affine) (normal [affineUnknowns][affineUnknowns]float64, right [affineUnknowns]float64) {
+//
+// In the names of the sums, x and y stand for the gradients, k for the value of the known photograph, and q for that of the
+// upload (the query image). A leading s stands for "sum of".
+func equations(p plane, known *level, w affine) (normal [affineUnknowns][affineUnknowns]float64, rhs [affineUnknowns]float64) {
 	scale := float64(p.h)
 	cx, cy := float64(p.w-1)/2, float64(p.h-1)/2
 	maxX, maxY := float64(p.w-1), float64(p.h-1)
@@ -235,11 +238,11 @@ func equations(p plane, known *level, w affine) (normal [affineUnknowns][affineU
 		}
 
 		for i, r := range [affineUnknowns]float64{xqu, xq * v, xq, yqu, yq * v, yq, kq, sq} {
-			right[i] += r
+			rhs[i] += r
 		}
 	}
 
-	return normal, right
+	return normal, rhs
 }
 
 // solve solves a·x = b by Cholesky decomposition. a is symmetric, and only its upper half is given.
@@ -287,7 +290,7 @@ func solve(a *[unknowns][unknowns]float64, b [unknowns]float64) ([unknowns]float
 }
 
 // correlation returns the correlation, from -1 to 1, of the upload with the known photograph under the warp, over the area that
-// both show.
+// both show. The letters q, k and s have the same meanings as in equations.
 func correlation(upload, known plane, mapping warp) float64 {
 	w := mapping.affine()
 	scale := float64(upload.h)

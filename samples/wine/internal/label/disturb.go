@@ -95,11 +95,11 @@ func encode(img image.Image, quality int) []byte {
 }
 
 // Size of the pictures below.
-const shotWidth, shotHeight = 240, 320
+const generatedWidth, generatedHeight = 240, 320
 
 // Noise returns a JPEG of random grey values.
 func Noise(rng *rand.Rand) []byte {
-	img := image.NewGray(image.Rect(0, 0, shotWidth, shotHeight))
+	img := image.NewGray(image.Rect(0, 0, generatedWidth, generatedHeight))
 	for i := range img.Pix {
 		img.Pix[i] = uint8(rng.IntN(256))
 	}
@@ -108,16 +108,16 @@ func Noise(rng *rand.Rand) []byte {
 
 // Gradient returns a JPEG that fades from one colour to another in a random direction.
 func Gradient(rng *rand.Rand) []byte {
-	img := image.NewRGBA(image.Rect(0, 0, shotWidth, shotHeight))
+	img := image.NewRGBA(image.Rect(0, 0, generatedWidth, generatedHeight))
 	sin, cos := math.Sincos(rng.Float64() * 2 * math.Pi)
 	var from, to [3]float64
 	for c := range 3 {
 		from[c], to[c] = rng.Float64()*255, rng.Float64()*255
 	}
 
-	for y := range shotHeight {
-		for x := range shotWidth {
-			t := 0.5 + (cos*(float64(x)/shotWidth-0.5)+sin*(float64(y)/shotHeight-0.5))/math.Sqrt2
+	for y := range generatedHeight {
+		for x := range generatedWidth {
+			t := 0.5 + (cos*(float64(x)/generatedWidth-0.5)+sin*(float64(y)/generatedHeight-0.5))/math.Sqrt2
 			mix := func(c int) uint8 { return clamp(from[c] + t*(to[c]-from[c])) }
 			img.SetRGBA(x, y, color.RGBA{mix(0), mix(1), mix(2), 255})
 		}
@@ -128,10 +128,10 @@ func Gradient(rng *rand.Rand) []byte {
 
 // Text returns a JPEG of a page of random words in lines.
 func Text(rng *rand.Rand) []byte {
-	img := image.NewGray(image.Rect(0, 0, shotWidth, shotHeight))
+	img := image.NewGray(image.Rect(0, 0, generatedWidth, generatedHeight))
 	draw.Draw(img, img.Bounds(), image.White, image.Point{}, draw.Src)
 	face := basicfont.Face7x13
-	for y := 20 + face.Ascent; y < shotHeight-20; y += 15 {
+	for y := 20 + face.Ascent; y < generatedHeight-20; y += 15 {
 		d := font.Drawer{Dst: img, Src: image.Black, Face: face, Dot: fixed.P(18, y)}
 		for {
 			word := make([]byte, 2+rng.IntN(8))
@@ -139,7 +139,7 @@ func Text(rng *rand.Rand) []byte {
 				word[i] = byte('a' + rng.IntN(26))
 			}
 
-			if d.Dot.X.Ceil()+d.MeasureString(string(word)).Ceil() > shotWidth-18 {
+			if d.Dot.X.Ceil()+d.MeasureString(string(word)).Ceil() > generatedWidth-18 {
 				break
 			}
 

@@ -7,7 +7,7 @@
 // # How it works
 //
 // Every picture is reduced to 60 x 80 grey values, and each value is replaced by how far it lies above or below its
-// neighbourhood, in units of the contrast there. That removes brightness, shadows and glass, and leaves edges and lettering.
+// neighbourhood, in units of the contrast there. That removes brightness, shadows and glare, and leaves edges and lettering.
 //
 //  1. Coarse: a 20 x 26 version is correlated with 80 versions of each known photograph, which are rotated, cropped and shifted in
 //     advance.

@@ -17,9 +17,9 @@ const (
 	// The best halfSizeCandidates wines of the coarse comparison are aligned at half size. The best fullSizeCandidates of those
 	// are then aligned at full size.
 	halfSizeCandidates, fullSizeCandidates = 12, 4
-	// maxStartViews is the maximum number of views of a wine from which the alignment starts. From a view that is slightly off,
-	// it may converge on a neighbouring line of text.
-	maxStartViews = 4
+	// maxStartWarps is the maximum number of coarseWarps from which the alignment with one wine starts. From a warp that is
+	// slightly off, it may converge on a neighbouring line of text.
+	maxStartWarps = 4
 	// Radius of the neighbourhood that a value is compared with.
 	fineRadius, halfSizeRadius = 5, 4
 	// smoothingPasses is how often the half-size picture is blurred. Blurring widens the range from which the alignment
@@ -48,11 +48,11 @@ type Index struct {
 
 type entry struct {
 	fine, halfSize level
-	coarse         [][]float32 // by view: unit vectors
+	coarse         [][]float32 // a unit vector for each of coarseWarps
 }
 
-// views are the warps that the coarse comparison tries.
-var views = func() []warp {
+// coarseWarps are the warps that the coarse comparison tries.
+var coarseWarps = func() []warp {
 	var out []warp
 	for _, degrees := range []float64{-7, -3.5, 0, 3.5, 7} {
 		for _, sx := range []float64{0.85, 0.95} {
@@ -112,7 +112,7 @@ func newEntry(photo []byte) (entry, error) {
 
 	g := thumbnail.plane()
 	e := entry{fine: newKnownLevel(normalizeFine(g)), halfSize: newKnownLevel(normalizeHalfSize(g))}
-	for _, w := range views {
+	for _, w := range coarseWarps {
 		e.coarse = append(e.coarse, e.coarseVector(w))
 	}
 
@@ -229,33 +229,32 @@ func (x *Index) refineAtFullSize(upload level, c candidate) Match {
 
 // candidate is a known wine, with the warp that maps the upload onto it and the score of that match.
 type candidate struct {
-	wine  int
-	views [maxStartViews]view // the most similar views, best first
-	warp  warp
-	score float64
+	wine   int
+	starts [maxStartWarps]scoredWarp // the warps from which the alignment starts, best first
+	warp   warp
+	score  float64
 }
 
-// view is an index into views, with the upload's similarity to that view.
-type view struct {
+// scoredWarp is an index into coarseWarps, with the upload's similarity to the known photograph under that warp.
+type scoredWarp struct {
 	number int
 	score  float32
 }
 
-// offerView keeps v if it is among the best so far.
-func (c *candidate) offerView(v view) {
-	for i := range c.views {
-		if v.score > c.views[i].score {
-			c.views[i], v = v, c.views[i]
+// keepIfBest keeps v if it is among the best so far.
+func (c *candidate) keepIfBest(v scoredWarp) {
+	for i := range c.starts {
+		if v.score > c.starts[i].score {
+			c.starts[i], v = v, c.starts[i]
 		}
 	}
 }
 
-// align sets the warp to the best that the refinement finds from one of the
-// views, and reports whether there is any.
+// align sets the warp to the best that the refinement finds from one of c.starts, and reports whether there is any.
 func (c *candidate) align(upload, known level) bool {
 	c.score = 0
-	for _, v := range c.views {
-		w, ok := refine(upload, known, views[v.number], 10)
+	for _, v := range c.starts {
+		w, ok := refine(upload, known, coarseWarps[v.number], 10)
 		if !ok {
 			continue
 		}
@@ -286,15 +285,15 @@ func (x *Index) shortlist(upload []float32) []candidate {
 	all := make([]candidate, len(x.known))
 	for i := range x.known {
 		c := candidate{wine: i}
-		for k := range c.views {
-			c.views[k].score = -2
+		for k := range c.starts {
+			c.starts[k].score = -2
 		}
 
 		for number, v := range x.known[i].coarse {
-			c.offerView(view{number, dot(upload, v)})
+			c.keepIfBest(scoredWarp{number, dot(upload, v)})
 		}
 
-		c.score = float64(c.views[0].score)
+		c.score = float64(c.starts[0].score)
 		all[i] = c
 	}
 

@@ -74,7 +74,7 @@ func Write(dir string, wines []Wine) error {
 		}
 	}
 
-	build, err := describe(os.DirFS(dir))
+	build, err := buildManifest(os.DirFS(dir))
 	if err != nil {
 		return err
 	}
@@ -82,8 +82,8 @@ func Write(dir string, wines []Wine) error {
 	return os.WriteFile(filepath.Join(dir, worker), fmt.Appendf(nil, "const build = %s;\n\n%s", build, files[worker]), 0o644)
 }
 
-// describe returns, as JSON, the names of the files that the service worker keeps, and their hash.
-func describe(dir fs.FS) ([]byte, error) {
+// buildManifest returns, as JSON, the names of the files that the service worker keeps, and their hash.
+func buildManifest(dir fs.FS) ([]byte, error) {
 	entries, err := fs.ReadDir(dir, ".")
 	if err != nil {
 		return nil, err

@@ -86,14 +86,14 @@ func truncate(text string, maxRunes int) string {
 	return text
 }
 
-func (r Row) fault(err error, what, next string) *Error {
-	return &Error{File: r.t.file, Line: r.Line, What: what, Err: err, Next: next}
+func (r Row) newError(err error, what, advice string) *Error {
+	return &Error{File: r.t.file, Line: r.Line, What: what, Err: err, Next: advice}
 }
 
 // Fault returns an [Error] about the cell of that column.
-func (r Row) Fault(column string, err error, next string) error {
+func (r Row) Fault(column string, err error, advice string) error {
 	if r.unterminated && errors.Is(err, ErrValue) {
-		next += "; or " + fetchAgain + ", which ends here without a line break"
+		advice += "; or " + fetchAgain + ", which ends here without a line break"
 	}
-	return &Error{File: r.t.file, Line: r.Line, Column: column, What: quoted(r.cell(column)), Err: err, Next: next}
+	return &Error{File: r.t.file, Line: r.Line, Column: column, What: quoted(r.cell(column)), Err: err, Next: advice}
 }

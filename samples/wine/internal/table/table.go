@@ -184,7 +184,7 @@ func (t *Table) Rows() iter.Seq2[Row, error] {
 			}
 
 			if row.isTotal() {
-				totalErr = row.fault(ErrTotal, "", "remove it")
+				totalErr = row.newError(ErrTotal, "", "remove it")
 				continue
 			}
 
@@ -205,11 +205,11 @@ func (r Row) check() error {
 	n := len(r.t.header)
 	switch {
 	case len(r.cells) < n && r.unterminated:
-		return r.fault(ErrTorn, r.describeColumns(), fetchAgain)
+		return r.newError(ErrTorn, r.describeColumns(), fetchAgain)
 	case len(r.cells) < n:
-		return r.fault(ErrColumns, r.describeColumns(), "add what is missing, or remove the line if it is not a row of the table")
+		return r.newError(ErrColumns, r.describeColumns(), "add what is missing, or remove the line if it is not a row of the table")
 	case len(r.cells) > n && !allEmpty(r.cells[n:]...):
-		return r.fault(ErrColumns, r.describeColumns(), fmt.Sprintf("put texts that contain %q between quotes", r.t.comma))
+		return r.newError(ErrColumns, r.describeColumns(), fmt.Sprintf("put texts that contain %q between quotes", r.t.comma))
 	}
 
 	if r.t.encodingHint == "" {

@@ -114,14 +114,14 @@ func (r Row) Time(column string) (time.Time, error) {
 		return v, nil
 	}
 
-	next := "write a date like 2021-03-31, or 2021-03-31 17:45:00"
+	advice := "write a date like 2021-03-31, or 2021-03-31 17:45:00"
 	if days, err := strconv.ParseFloat(cell, 64); err == nil && days > 10_000 && days < 100_000 {
-		next = "a spreadsheet wrote its own number of the day: format the column as a date, and save the file again"
+		advice = "a spreadsheet wrote its own number of the day: format the column as a date, and save the file again"
 	} else if n.example != "" {
-		next = "write it like the first of the column, " + n.example
+		advice = "write it like the first of the column, " + n.example
 	}
 
-	return time.Time{}, r.Fault(column, ErrValue, next)
+	return time.Time{}, r.Fault(column, ErrValue, advice)
 }
 
 // A notation is a way to write values.
