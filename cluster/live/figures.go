@@ -39,12 +39,13 @@ type Figures struct {
 	Outputs []Output        `json:"outputs,omitempty"` // unhealthy outputs first
 
 	Troubles []trouble.Trouble `json:"troubles,omitempty"`
-	Region   *trouble.Region   `json:"region,omitempty"` // only the leader of the ledger knows the state of the links
+	Region   *trouble.Region   `json:"region,omitempty"` // only the leader of the ledger knows the state of the links between regions
 
 	Relocations []Relocation `json:"relocations,omitempty"` // by kind
 }
 
-// Relocation is the last move of a kind whose placement has followed its transactions.
+// Relocation is the last automatic change of where the grains of a kind are placed. The cluster makes such changes because of the
+// kind's transactions.
 type Relocation struct {
 	Kind       string `json:"kind"`
 	WithLedger bool   `json:"with_ledger"` // whether its grains are placed with their ledger's leader; otherwise they are spread again

@@ -178,9 +178,9 @@ func (w *Watcher) askAll(members []Member, now time.Time) (ended <-chan struct{}
 // answered. Otherwise it rotates through the candidates, from one poll to the next.
 func (w *Watcher) chooseIntermediary(id string, candidates []*watchedSilo) string {
 	for i := range candidates {
-		h := candidates[(w.polls+i)%len(candidates)]
-		if p := h.newest().Peers[id]; p.RoundTrip > 0 && p.Unanswered == 0 {
-			return h.ID
+		candidate := candidates[(w.polls+i)%len(candidates)]
+		if p := candidate.newest().Peers[id]; p.RoundTrip > 0 && p.Unanswered == 0 {
+			return candidate.ID
 		}
 	}
 

@@ -2,7 +2,7 @@
 // [Login.Who] to Silo.API and Silo.Edges. Mount the [Login] at /login/, where signIn of @martinelli/client/login finds it. Below,
 // a page is the application in a browser, and a person is a subject at an issuer.
 //
-// Who accepts a bearer token (a JWT) that the provider has signed for a client in the audience, unless its azp claim
+// [Login.Who] accepts a bearer token (a JWT) that the provider has signed for a client in the audience, unless its azp claim
 // names another client or it is a logout token. Rules and grains receive its name, e-mail address and roles as
 // grains.Claims. Package logintest has a provider for tests and development, and docs/security.md lists the settings
 // for common providers.

@@ -72,7 +72,8 @@ func (p *provider) verify(ctx context.Context, text string) (*oidc.IDToken, erro
 		return token, nil
 	}
 
-	// No key would make such a token valid, so it causes no fetch, and is refused even while the provider is down.
+	// A token that fails any check besides that of its signature is invalid with any key. So it causes no fetch, and is refused
+	// even while the provider is down.
 	unsigned := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: algorithmNames(), InsecureSkipSignatureCheck: true}
 	if _, err := p.check(ctx, oidc.NewVerifier(p.config.Issuer, nil, unsigned), text); err != nil {
 		return nil, badToken(err)

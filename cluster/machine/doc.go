@@ -30,9 +30,10 @@
 //		}
 //	}
 //
-// A machine that needs to know when a write is durable emits an effect with a ticket, and waits for the input that carries the
-// ticket back; meanwhile it accepts other inputs. Nothing that depends on the write may leave the machine before that. Messages
-// may be lost, duplicated, reordered and delayed without bound, unless the protocol states what it needs from its transport.
+// A machine that needs to know when a write is durable emits an effect with a correlation id (Ticket above), and waits for the
+// input that carries that id back; meanwhile it accepts other inputs. Nothing that depends on the write may leave the machine
+// before that. Messages may be lost, duplicated, reordered and delayed without bound, unless the protocol states what it needs
+// from its transport.
 //
 // Whatever an input refers to (byte slices, pointers) is owned by the machine from then on, and whatever an effect
 // refers to is owned by the host. The previous owner must not modify it afterwards.

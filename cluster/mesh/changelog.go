@@ -37,81 +37,81 @@ type changeLog struct {
 
 // pull puts the novelties since a reader's position into tail, and advances tail to the change log's end. It returns false if the
 // change log does not have that position: the reader then needs the whole state.
-func (ts *changeLogs) pull(id wire.ID, tail *wire.Tail) (known bool) {
-	t := ts.byID[id]
-	if t == nil {
-		if ts.byID == nil {
-			ts.byID = map[wire.ID]*changeLog{}
+func (logs *changeLogs) pull(id wire.ID, tail *wire.Tail) (known bool) {
+	log := logs.byID[id]
+	if log == nil {
+		if logs.byID == nil {
+			logs.byID = map[wire.ID]*changeLog{}
 		}
 
-		ts.lastID++
-		t = &changeLog{id: ts.lastID}
-		ts.byID[id] = t
+		logs.lastID++
+		log = &changeLog{id: logs.lastID}
+		logs.byID[id] = log
 	}
 
 	tail.Novelties = nil
-	t.pulled = true
-	known = tail.Trail == t.id && t.first <= tail.Number && tail.Number <= t.end
+	log.pulled = true
+	known = tail.Trail == log.id && log.first <= tail.Number && tail.Number <= log.end
 	if known {
-		tail.Novelties = slices.Clone(t.novelties[tail.Number-t.first:])
+		tail.Novelties = slices.Clone(log.novelties[tail.Number-log.first:])
 	}
 
-	tail.Trail = t.id
-	tail.Number = t.end
+	tail.Trail = log.id
+	tail.Number = log.end
 	return known
 }
 
-func (ts *changeLogs) add(id wire.ID, novelty []byte) {
-	t := ts.byID[id]
-	if t == nil {
+func (logs *changeLogs) add(id wire.ID, novelty []byte) {
+	log := logs.byID[id]
+	if log == nil {
 		return
 	}
 
-	t.novelties = append(t.novelties, novelty)
-	t.bytes = t.bytes + cap(novelty)
-	t.end = t.end + 1
+	log.novelties = append(log.novelties, novelty)
+	log.bytes = log.bytes + cap(novelty)
+	log.end = log.end + 1
 
-	for t.bytes > maxChangeLogBytes {
-		t.dropFirst()
+	for log.bytes > maxChangeLogBytes {
+		log.dropFirst()
 	}
 
-	t.changed.broadcast()
+	log.changed.broadcast()
 }
 
-func (t *changeLog) dropFirst() {
-	t.bytes -= cap(t.novelties[0])
-	t.novelties[0], t.novelties, t.first = nil, t.novelties[1:], t.first+1
+func (log *changeLog) dropFirst() {
+	log.bytes -= cap(log.novelties[0])
+	log.novelties[0], log.novelties, log.first = nil, log.novelties[1:], log.first+1
 }
 
 // expire sweeps once per changeLogRetention. It drops the novelties that were there at the previous sweep, and the change logs
 // that nobody has pulled since then.
-func (ts *changeLogs) expire(now time.Time) {
-	if now.Sub(ts.lastSweep) < changeLogRetention {
+func (logs *changeLogs) expire(now time.Time) {
+	if now.Sub(logs.lastSweep) < changeLogRetention {
 		return
 	}
 
-	ts.lastSweep = now
-	for id, t := range ts.byID {
-		for t.first < t.endAtLastSweep {
-			t.dropFirst()
+	logs.lastSweep = now
+	for id, log := range logs.byID {
+		for log.first < log.endAtLastSweep {
+			log.dropFirst()
 		}
 
-		if !t.pulled {
-			delete(ts.byID, id)
+		if !log.pulled {
+			delete(logs.byID, id)
 		}
 
-		t.endAtLastSweep = t.end
-		t.pulled = false
-		t.changed.broadcast() // readers that are still waiting pull again
+		log.endAtLastSweep = log.end
+		log.pulled = false
+		log.changed.broadcast() // readers that are still waiting pull again
 	}
 }
 
 // dropOutside drops the change logs outside a scope, and wakes their readers.
-func (ts *changeLogs) dropOutside(s spread.Scope) {
-	for id, t := range ts.byID {
+func (logs *changeLogs) dropOutside(s spread.Scope) {
+	for id, log := range logs.byID {
 		if !s.Has(id) {
-			delete(ts.byID, id)
-			t.changed.broadcast()
+			delete(logs.byID, id)
+			log.changed.broadcast()
 		}
 	}
 }

@@ -25,7 +25,8 @@ type Config struct {
 	// Name identifies the mesh, and is required. A node refuses nodes and stores with a different name.
 	Name string
 	// Grains is what the Grains functions of your packages return. The node uses the variables, views and processes among them.
-	// With Shared it runs no processes, and cannot compare its types with those of other builds.
+	// Given the result of the generated function Shared instead, it runs no processes, and cannot compare its types with those of
+	// other builds.
 	Grains []grains.Kind
 	// Interest lists the variables that the node holds. Default: all variables.
 	Interest []Interest

@@ -79,10 +79,10 @@
 //
 // Each end of a link of a spanning tree announces which variables the nodes on its side want, and the link carries the variables
 // that both sides want. When that set grows, the two ends compare the new part. Nothing else is kept about a neighbour, so there
-// is no list of members to clean up. With HyParView, if the nodes' interests differ, the nodes that hold the same number of
-// complete kinds also link to each other, as a group of the overlay.
+// is no list of members to clean up. With HyParView, if the nodes' interests differ, the nodes that hold the same number of kinds
+// completely (with all keys) also link to each other, as a group of the overlay.
 //
-//	cluster/internal/spanning     ordered channels over the overlay's links, the tree, and packed rows of counters
+//	cluster/internal/spanning     ordered channels over the overlay's links, the tree, and a compact encoding of counters
 //	cluster/mesh/internal/spread  the state machine: routes by interest, sends deltas, compares hashes and digests
 //	cluster/mesh/internal/seam    the interface to the network and the clock, real or simulated
 //	cluster/internal/derive       computes views, as on devices
@@ -127,13 +127,13 @@ package mesh
 // # Terms
 //
 //   - A period is Config.Period, and a tick is the call that the node gets once per period.
-//   - The world (seam.World) is the network, the clock and the randomness of a node: network.go, or package meshtest.
+//   - A node's environment (seam.World) is its network, clock and randomness: network.go, or package meshtest.
 //   - A kind is a declared variable, family, view or process, known by its name. A scope is a set of variables.
 //   - A novelty is the new part of a delta: the part that a state did not have before the join.
 //   - A dormant variable is in the store, but outside the interest or unknown to this build.
 //   - A receipt confirms a delivery.
 //   - A barrier is a sequence number that the state machine passes when the node has caught up with its neighbours.
-//   - A node holds a kind completely if its interest covers all keys of the kind. Such a kind is complete on that node.
+//   - A node holds a kind completely if its interest covers all keys of the kind.
 //   - The journal tracks the records in the store, and buffers the unwritten ones. It is not the journal of a grain.
 //   - A change log has the recent novelties of one variable, for watches and views (changelog.go).
 //   - A job is a process for one key. A run is one call of the process's function for that key.

@@ -80,7 +80,7 @@ func (n *Node) leave() error {
 	n.machine.Leave()
 	n.mu.Unlock()
 
-	if !n.world.Simulated() {
+	if !n.environment.Simulated() {
 		ctx, cancel := context.WithTimeout(n.lifetime, leaveTimeout)
 		defer cancel()
 

@@ -10,8 +10,9 @@ import (
 )
 
 // This file gives handles (the typed values through which applications use variables) and views access to a node's variables.
-// Handles call engine, on the application's goroutines or in a run of a process (run_engine.go). A write goes to the state
-// machine under Node.mu, and then waits for the store. The host of the views, a derive.Host, reads their input through sources.
+// Handles call the methods of engine, on the application's goroutines or in a run of a process (run_engine.go). A write goes to
+// the state machine under Node.mu, and then waits for the store. The host of the views, a derive.Host, reads their input through
+// the type sources.
 
 // engine implements wire.Engine, through which handles use the node.
 type engine struct {
@@ -153,7 +154,7 @@ func (e engine) write(id wire.ID, op []byte) error {
 	case n.journal.failure != nil:
 		return fmt.Errorf("%w: %w", wire.ErrNotExecuted, n.journal.failure)
 	case !e.detached:
-		now = n.world.Now()
+		now = n.environment.Now()
 	}
 
 	return n.machine.Write(id, now.UnixNano(), op)
@@ -167,7 +168,7 @@ func (e engine) Keys(ctx context.Context, family string) (keys []string, err err
 	if err == nil {
 		err = n.locked(func() error {
 			interest := n.interestIn(family)
-			if len(interest) == 0 || e.inProcess && n.completeKinds[family] == 0 {
+			if len(interest) == 0 || e.inProcess && n.fullyHeldKinds[family] == 0 {
 				return ErrNoInterest
 			}
 
@@ -253,7 +254,7 @@ type sources Node
 func (s *sources) Whole(kind string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.completeKinds[kind]
+	return s.fullyHeldKinds[kind]
 }
 
 // Held returns the keys of a kind that the node holds. A single variable has the key "", even before its first write.
@@ -261,7 +262,7 @@ func (s *sources) Held(kind string) (keys []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.completeKinds[kind] != 0 && !s.kinds[kind].Variable().Family {
+	if s.fullyHeldKinds[kind] != 0 && !s.kinds[kind].Variable().Family {
 		return []string{""}
 	}
 

@@ -15,7 +15,7 @@ import (
 // and updates the views and the processes. Open ends with applyInterest too.
 
 // Interest names variables that a node holds. [Variable], [Family], [Key] and [Prefix] create one.
-type Interest struct{ region spread.Region }
+type Interest struct{ keyRange spread.Region }
 
 // MaxInterests bounds the interests of a node.
 const MaxInterests = 4096
@@ -47,25 +47,25 @@ func (b build) scopeOf(interests []Interest) (spread.Scope, error) {
 		return nil, &ConfigError{"Interest", fmt.Sprintf("has %d entries, and the limit is %d: use a Prefix", len(interests), MaxInterests)}
 	}
 
-	var regions []spread.Region
+	var keyRanges []spread.Region
 	for _, i := range interests {
-		if _, known := b.variables[i.region.Kind]; !known {
-			return nil, &ConfigError{"Interest", fmt.Sprintf("names variable %q: add its package to Config.Grains", i.region.Kind)}
+		if _, known := b.variables[i.keyRange.Kind]; !known {
+			return nil, &ConfigError{"Interest", fmt.Sprintf("names variable %q: add its package to Config.Grains", i.keyRange.Kind)}
 		}
-		if len(i.region.Key) > MaxKey {
-			return nil, &ConfigError{"Interest", fmt.Sprintf("has a key of %d bytes: use at most %d", len(i.region.Key), MaxKey)}
+		if len(i.keyRange.Key) > MaxKey {
+			return nil, &ConfigError{"Interest", fmt.Sprintf("has a key of %d bytes: use at most %d", len(i.keyRange.Key), MaxKey)}
 		}
 
-		regions = append(regions, i.region)
+		keyRanges = append(keyRanges, i.keyRange)
 	}
 
 	if len(interests) == 0 {
 		for kind := range b.variables {
-			regions = append(regions, spread.Region{Kind: kind})
+			keyRanges = append(keyRanges, spread.Region{Kind: kind})
 		}
 	}
 
-	return spread.Union(regions), nil
+	return spread.Union(keyRanges), nil
 }
 
 // SetInterest replaces Config.Interest. An empty list means all variables. New variables arrive in the background: see
@@ -129,14 +129,14 @@ func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err e
 		}
 	}
 
-	// A kind keeps its number in completeKinds for as long as it is held completely. Views are recomputed from scratch when the
+	// A kind keeps its number in fullyHeldKinds for as long as it is held completely. Views are recomputed from scratch when the
 	// number changes.
 	n.interestVersion++
 	for kind := range n.variables {
 		if !scope.Covers(spread.Region{Kind: kind}) {
-			delete(n.completeKinds, kind)
-		} else if n.completeKinds[kind] == 0 {
-			n.completeKinds[kind] = n.interestVersion
+			delete(n.fullyHeldKinds, kind)
+		} else if n.fullyHeldKinds[kind] == 0 {
+			n.fullyHeldKinds[kind] = n.interestVersion
 		}
 	}
 

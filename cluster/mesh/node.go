@@ -15,10 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file implements a node's lifecycle from Open to Close, and drives its spread.Machine. The world calls handle with the
-// overlay's events, and tick once per period. These two and the application's calls use the state machine under mu. applyEffects
-// then sends the state machine's frames, and passes its changes to the journal, the change logs, the views and the scheduler. The
-// store is written, and processes run, outside mu.
+// This file implements a node's lifecycle from Open to Close, and drives its spread.Machine. The environment (a seam.World) calls
+// handle with the overlay's events, and tick once per period. These two and the application's calls use the state machine under
+// mu. applyEffects then sends the state machine's frames, and passes its changes to the journal, the change logs, the views and
+// the scheduler. The store is written, and processes run, outside mu.
 
 // place is embedded in Node, and makes it a variable.Place. The alias keeps the field unexported.
 type place = wire.AtPlace
@@ -28,7 +28,7 @@ type Node struct {
 	place
 	build
 	config        Config
-	world         seam.World
+	environment   seam.World
 	overlay       overlay.Overlay
 	views         *derive.Host
 	incarnationID string // random; identifies this start of the node, in a variable.Once and in the IDs of threshold crossings
@@ -38,7 +38,7 @@ type Node struct {
 	running  sync.WaitGroup
 	close    func() error
 
-	kindCountGroup overlay.Group // the overlay group of the nodes with the same number of complete kinds; only tick uses it
+	kindCountGroup overlay.Group // the overlay group of the nodes that hold as many kinds completely; only tick uses it
 
 	// storeLock is the store's lock: the channel holds a value while a goroutine uses the store. Lock order: storeLock and the
 	// locks of views come before mu.
@@ -51,7 +51,7 @@ type Node struct {
 	changeLogs      changeLogs
 	scheduler       scheduler
 	interestVersion uint64                 // how many times the interest was set
-	completeKinds   map[string]uint64      // the kinds that are held completely, each with the interestVersion since which it has been
+	fullyHeldKinds  map[string]uint64      // the kinds that are held completely, each with the interestVersion since which it has been
 	links           map[machine.NodeID]int // for each neighbour, the number of overlay groups in which it is linked to this node
 	joined          bool                   // whether the node has ever had a neighbour
 	lastTick        time.Time
@@ -88,7 +88,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 
 // OpenIn is for package meshtest. Applications call [Open].
 func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
-	n := &Node{config: c.withDefaults(), world: w, storeLock: make(chan struct{}, 1), completeKinds: map[string]uint64{}, lastTick: w.Now()}
+	n := &Node{config: c.withDefaults(), environment: w, storeLock: make(chan struct{}, 1), fullyHeldKinds: map[string]uint64{}, lastTick: w.Now()}
 	n.place, n.incarnationID, n.close = wire.NewPlace(engine{n: n}), fmt.Sprint(w.Random()), sync.OnceValue(n.shutDown)
 
 	// The ids of change logs count up from a random number, which is halved so that the count cannot overflow.
@@ -127,7 +127,7 @@ func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
 	n.mu.Lock() // makes events wait until the state machine exists
 	defer n.mu.Unlock()
 
-	o, incarnation, err := n.world.Start(n.config.Period, n.handle, n.tick)
+	o, incarnation, err := n.environment.Start(n.config.Period, n.handle, n.tick)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
 	n.overlay = o
 	n.links = map[machine.NodeID]int{}
 	n.machine = spread.New(spread.Config{
-		Self: o.Self().ID, Incarnation: incarnation, Kinds: n.variables, Mode: n.config.Mode, Random: n.world.Random, Fits: n.checkSchema,
+		Self: o.Self().ID, Incarnation: incarnation, Kinds: n.variables, Mode: n.config.Mode, Random: n.environment.Random, Fits: n.checkSchema,
 		Entries: n.config.Entries,
 	})
 
@@ -160,7 +160,7 @@ func (n *Node) locked(f func() error) error {
 // and tick.
 func (n *Node) step(f func() error) error {
 	err := n.locked(f)
-	if !n.world.Simulated() {
+	if !n.environment.Simulated() {
 		n.scheduler.dispatch()
 	}
 	return err
@@ -234,7 +234,7 @@ func (n *Node) handle(e overlay.Event) {
 			n.machine.Receive(e.From.ID, e.Payload)
 			effects := n.machine.Take()
 			for _, c := range effects.Changes {
-				n.stats.LastNews[c.ID.Kind()] = n.world.Now()
+				n.stats.LastNews[c.ID.Kind()] = n.environment.Now()
 			}
 
 			n.applyEffects(effects)
@@ -248,7 +248,7 @@ func (n *Node) handle(e overlay.Event) {
 
 func (n *Node) tick() {
 	_ = n.locked(func() error {
-		n.lastTick = n.world.Now()
+		n.lastTick = n.environment.Now()
 		n.machine.Tick()
 		n.progress.broadcast()
 		n.changeLogs.expire(n.lastTick)
@@ -291,7 +291,7 @@ func (n *Node) spawn(mayBlock bool, work func()) {
 		work()
 	}
 
-	if n.world.Simulated() && !mayBlock {
+	if n.environment.Simulated() && !mayBlock {
 		done()
 	} else {
 		go done()
@@ -321,9 +321,9 @@ func (n *Node) alone() bool { return len(n.links) == 0 }
 func (n *Node) sync(ctx context.Context, canStop func() bool) error {
 	var barrier uint64
 	err := n.locked(func() error {
-		// Hurry sends without waiting for a tick. A simulated node sends only in handle and tick.
+		// Machine.Hurry sends without waiting for a tick. A simulated node sends only in handle and tick.
 		barrier = n.machine.Barrier()
-		if !n.world.Simulated() {
+		if !n.environment.Simulated() {
 			n.machine.Hurry()
 		}
 		return nil
@@ -343,7 +343,7 @@ func (n *Node) sync(ctx context.Context, canStop func() bool) error {
 		err = n.wait(ctx, next)
 	}
 
-	return fmt.Errorf("mesh: waiting for the neighbours: %w", errors.Join(append([]error{err}, n.world.Troubles()...)...))
+	return fmt.Errorf("mesh: waiting for the neighbours: %w", errors.Join(append([]error{err}, n.environment.Troubles()...)...))
 }
 
 // Addr returns the address at which others join this node, or "" without Config.Listen.
@@ -367,7 +367,7 @@ func (n *Node) Close() error { return n.close() }
 // shutDown implements Close, and runs once. It sends the last changes to the neighbours, stops the state machine and the
 // goroutines, and then writes and closes the store.
 func (n *Node) shutDown() error {
-	if !n.world.Simulated() {
+	if !n.environment.Simulated() {
 		n.mu.Lock()
 		n.machine.HandOver()
 		n.mu.Unlock()
@@ -390,7 +390,7 @@ func (n *Node) shutDown() error {
 
 	n.cancel()
 	n.views.Close()
-	n.world.Stop()
+	n.environment.Stop()
 	ended := withCloseTimeout("a process or a write has not ended", func() error {
 		n.running.Wait()
 		return nil

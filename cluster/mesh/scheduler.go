@@ -66,13 +66,13 @@ type job struct {
 	serial  uint64
 	reads   []dependency
 
-	queued, wanted bool          // whether the job is in its process's queue; whether another run has been requested
-	due            time.Duration // the earliest time for the requested run
-	lastStart      time.Duration // when the last run began
-	runs           int           // how many runs began in that tick
-	failures       int           // consecutive failures
-	retryAt        time.Duration // after a failure, no run begins before this time
-	err            error
+	queued, requested bool          // whether the job is in its process's queue; whether another run has been requested
+	due               time.Duration // the earliest time for the requested run
+	lastStart         time.Duration // when the last run began
+	runs              int           // how many runs began in that tick
+	failures          int           // consecutive failures
+	retryAt           time.Duration // after a failure, no run begins before this time
+	err               error
 }
 
 type jobs map[*job]struct{}
@@ -178,8 +178,8 @@ func (s *scheduler) changed(id wire.ID) {
 // and finish handles it. Otherwise the job goes into its process's queue if it may run now, or into delayed, which each tick
 // scans.
 func (s *scheduler) requestRun(j *job, notBefore time.Duration) {
-	if !j.wanted || notBefore < j.due {
-		j.wanted = true
+	if !j.requested || notBefore < j.due {
+		j.requested = true
 		j.due = notBefore
 	}
 
@@ -297,7 +297,7 @@ func (s *scheduler) begin(p *process) *runEngine {
 		j.runs++
 		p.workers++
 		j.queued = false
-		j.wanted = false
+		j.requested = false
 		p.running[j] = struct{}{}
 		s.forgetReads(j)
 		delete(p.skipped, j)
@@ -338,13 +338,13 @@ func (s *scheduler) finish(t *runEngine, err error) *runEngine {
 		p.skipped[j] = struct{}{}
 	default:
 		j.retryAt = s.now + backoff.Doubled(s.n.config.Period, j.failures, maxBackoff)
-		j.wanted = true
+		j.requested = true
 		j.due = j.retryAt
 		p.failing[j] = struct{}{}
 		j.failures++
 	}
 
-	if !s.dropUnwanted(j) && j.wanted {
+	if !s.dropUnwanted(j) && j.requested {
 		s.requestRun(j, j.due)
 	}
 

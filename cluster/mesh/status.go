@@ -32,7 +32,7 @@ type Status struct {
 	// including the maintenance of the links.
 	Sent, Received int64
 	Overlay        overlay.Stats
-	// Entries counts the rows (one for each replica) of each GCounter that were sent, and the other deltas according to
+	// Entries is the number of per-replica counts that were sent for each GCounter, plus the other deltas as counted by
 	// Config.Entries. Retransmissions count too.
 	Entries int64
 }
@@ -50,7 +50,7 @@ func (n *Node) Status() Status {
 	s.Held, s.Forwarded = n.machine.Count()
 	s.Undelivered = n.machine.Undelivered()
 	s.Dormant = len(n.journal.storedOutside(n.machine.Interest()))
-	s.Troubles = append(n.world.Troubles(), n.warnings()...)
+	s.Troubles = append(n.environment.Troubles(), n.warnings()...)
 	s.Skipped = n.scheduler.skipped()
 
 	if n.closed {

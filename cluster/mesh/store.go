@@ -30,7 +30,7 @@ type storeContents struct {
 	schemaChecked    map[string]bool // the kinds whose schemas were checked
 	invariantRecords map[wire.ID][]byte
 	delivered        map[wire.ID]bool
-	logs             map[wire.ID]storedSize
+	sizes            map[wire.ID]storedSize
 	states           map[wire.ID]wire.Object
 	variables        []storedVariable // the same states, in the order of the store
 }
@@ -40,7 +40,7 @@ type storeContents struct {
 func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool) bool) (*storeContents, error) {
 	c := &storeContents{
 		schemas: map[string][]byte{}, schemaChecked: map[string]bool{}, invariantRecords: map[wire.ID][]byte{},
-		logs: map[wire.ID]storedSize{}, states: map[wire.ID]wire.Object{}, delivered: map[wire.ID]bool{},
+		sizes: map[wire.ID]storedSize{}, states: map[wire.ID]wire.Object{}, delivered: map[wire.ID]bool{},
 	}
 
 	return c, n.journal.store.Load(ctx, func(key string, value []byte) error {
@@ -62,7 +62,7 @@ func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool)
 				return nil
 			}
 		case strings.HasPrefix(key, deltaPrefix):
-			if id, number, ok := parseDeltaKey(key); ok && number == c.logs[id].records {
+			if id, number, ok := parseDeltaKey(key); ok && number == c.sizes[id].records {
 				return c.addDelta(n.build, id, value, wanted(id, c.delivered[id]))
 			}
 		}
@@ -87,7 +87,7 @@ func (n *Node) checkHeader(key, header string) error {
 // addDelta counts a record of a variable, and joins it into the variable's state if wanted is true. At the first record of a kind
 // it checks the kind's schema.
 func (c *storeContents) addDelta(b build, id wire.ID, delta []byte, wanted bool) error {
-	e := c.logs[id]
+	e := c.sizes[id]
 	e.records++
 	if e.records == 1 {
 		e.stateBytes = len(delta)
@@ -95,7 +95,7 @@ func (c *storeContents) addDelta(b build, id wire.ID, delta []byte, wanted bool)
 		e.deltaBytes += len(delta) + recordOverhead
 	}
 
-	c.logs[id] = e
+	c.sizes[id] = e
 	if kind := id.Kind(); !c.schemaChecked[kind] {
 		if err := b.checkSchema(kind, c.schemas[kind]); err != nil {
 			return &ConfigError{"Grains", "does not fit the store: " + err.Error()}
@@ -145,7 +145,7 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 		return nil, err
 	}
 
-	j.storedSizes = c.logs
+	j.storedSizes = c.sizes
 	j.invariantRecords = c.invariantRecords
 	j.delivered = c.delivered
 

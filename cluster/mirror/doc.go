@@ -14,9 +14,8 @@
 //
 // # Terms
 //
-//   - A view is held from the first Follow until Release, with or without a copy. A parameter called node is the view's name (its
-//     node in the dataflow graph), which may stand for the rows of one key of the view. Elsewhere, "this node" is the client or
-//     device.
+//   - A view is held from the first Follow until Release, with or without a copy. A view's name may also stand for the rows of
+//     one key of the view. "This node" is the client or device.
 //   - A follower is the goroutine that keeps one view up to date over one session. Each of its attempts is a subscription.
 //   - A batch is a list of encoded elements, each with a weight of +1 (added) or -1 (removed).
 //   - The set hash (exchange.Whole) is a hash of all elements. The frontier identifies the updates of its source that a view

@@ -27,7 +27,7 @@ import (
 //	Piece    one Batch of a snapshot, and whether there is More
 //	Since    the changes after a Version, as one Batch
 //
-// Behind in any message means that the silo cannot continue from this copy.
+// The flag Behind in any message means that the silo cannot continue from this copy.
 
 const (
 	// The range of the backoff between attempts to follow a view.
@@ -43,11 +43,11 @@ var (
 
 // follower keeps one view up to date over one session. It has a goroutine until its context ends.
 type follower struct {
-	copies *Copies
-	view   *view
-	link   *link
-	ctx    context.Context // ends, under Copies.mu, before the view gets another follower
-	stop   context.CancelFunc
+	copies     *Copies
+	view       *view
+	attachment *attachment
+	ctx        context.Context // ends, under Copies.mu, before the view gets another follower
+	stop       context.CancelFunc
 
 	// Only the follower's goroutine writes these fields, under Copies.mu.
 	subscription uint64
@@ -65,12 +65,12 @@ func (c *Copies) restart(v *view) {
 
 	v.follower = nil
 	v.lastErr = nil
-	if v.releaseErr != nil || c.link == nil {
+	if v.releaseErr != nil || c.attachment == nil {
 		return
 	}
 
-	f := &follower{copies: c, view: v, link: c.link}
-	f.ctx, f.stop = context.WithCancel(c.link.ctx)
+	f := &follower{copies: c, view: v, attachment: c.attachment}
+	f.ctx, f.stop = context.WithCancel(c.attachment.ctx)
 	v.follower = f
 	c.work.Go(f.run)
 }
@@ -128,12 +128,13 @@ func (f *follower) handleFailure(err error) {
 
 // leave tells the silo to stop sending changes. If that fails, the session has ended or soon will.
 func (f *follower) leave() {
-	if f.link.ctx.Err() == nil {
-		_, _ = request(f.link.ctx, f.link, session.Changes, &exchange.Message{Type: exchange.Leave, View: f.view.name, Subscription: f.subscription})
+	if f.attachment.ctx.Err() == nil {
+		_, _ = request(f.attachment.ctx, f.attachment, session.Changes,
+			&exchange.Message{Type: exchange.Leave, View: f.view.name, Subscription: f.subscription})
 	}
 }
 
-func request(ctx context.Context, l *link, class session.Class, m *exchange.Message) (*exchange.Message, error) {
+func request(ctx context.Context, l *attachment, class session.Class, m *exchange.Message) (*exchange.Message, error) {
 	b, err := l.session.Insist(ctx, session.ServiceViews, class, m.Encode())
 	if err != nil {
 		return nil, err
@@ -145,7 +146,7 @@ func request(ctx context.Context, l *link, class session.Class, m *exchange.Mess
 func (f *follower) ask(class session.Class, m *exchange.Message) (*exchange.Message, error) {
 	m.View = f.view.name
 	m.Subscription = f.subscription
-	answer, err := request(f.ctx, f.link, class, m)
+	answer, err := request(f.ctx, f.attachment, class, m)
 	if err == nil && answer.Behind {
 		return nil, errBehind
 	}
@@ -231,9 +232,9 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 	var table exchange.Encoder
 	elems := old.encoded(f.view.kind)
 	for elem := range elems {
-		elemID, part := f.seed.Hash(elem)
+		elemID, contribution := f.seed.Hash(elem)
 		table.Add(elemID)
-		setHash.Add(part, +1)
+		setHash.Add(contribution, +1)
 	}
 
 	answer := opened
@@ -415,7 +416,7 @@ func (f *follower) confirm(m *exchange.Message, changed bool) {
 }
 
 // handleNotification handles a notification from the silo.
-func (c *Copies) handleNotification(l *link, b []byte) error {
+func (c *Copies) handleNotification(l *attachment, b []byte) error {
 	m, err := exchange.Decode(b)
 	if err != nil {
 		return err
@@ -425,7 +426,7 @@ func (c *Copies) handleNotification(l *link, b []byte) error {
 	defer c.unlock()
 
 	v := c.views[m.View]
-	if v == nil || v.follower == nil || v.follower.link != l || v.follower.subscription != m.Subscription {
+	if v == nil || v.follower == nil || v.follower.attachment != l || v.follower.subscription != m.Subscription {
 		return nil
 	}
 
@@ -452,13 +453,13 @@ func (c *Copies) handleNotification(l *link, b []byte) error {
 }
 
 // queryPage asks a silo to answer a query.
-func (c *Copies) queryPage(ctx context.Context, node string, q *wire.Query) error {
-	v, err := c.newView(node)
+func (c *Copies) queryPage(ctx context.Context, viewName string, q *wire.Query) error {
+	v, err := c.newView(viewName)
 	if err != nil {
 		return err
 	}
 
-	l, err := c.awaitSession(ctx, node)
+	l, err := c.awaitSession(ctx, viewName)
 	if err != nil {
 		return err
 	}
@@ -469,7 +470,7 @@ func (c *Copies) queryPage(ctx context.Context, node string, q *wire.Query) erro
 	}
 
 	if err != nil {
-		return fmt.Errorf("a page of view %s: %w", node, refusalError(node, err))
+		return fmt.Errorf("a page of view %s: %w", viewName, refusalError(viewName, err))
 	}
 
 	q.Entries = answer.Entries
@@ -480,18 +481,18 @@ func (c *Copies) queryPage(ctx context.Context, node string, q *wire.Query) erro
 }
 
 // awaitSession waits for a session.
-func (c *Copies) awaitSession(ctx context.Context, node string) (*link, error) {
+func (c *Copies) awaitSession(ctx context.Context, viewName string) (*attachment, error) {
 	c.lock()
 	defer c.unlock()
 
-	for c.link == nil {
+	for c.attachment == nil {
 		if c.closed {
 			return nil, ErrClosed
 		}
-		if err := c.wait(ctx, node); err != nil {
+		if err := c.wait(ctx, viewName); err != nil {
 			return nil, err
 		}
 	}
 
-	return c.link, nil
+	return c.attachment, nil
 }

@@ -33,7 +33,7 @@ type Config struct {
 	// any caller of their methods. If Save is nil, nothing is stored.
 	Save func(key string, value []byte)
 	// Changed is called, without a lock, when a copy has arrived, changed, failed or been dropped. It must be quick.
-	Changed func(node string)
+	Changed func(viewName string)
 	// Now is the clock for Keep. Default time.Now.
 	Now func() time.Time
 	// Keep is how long a copy stays visible after a silo has last confirmed it. Zero means forever.
@@ -67,15 +67,15 @@ type Copies struct {
 	mu               sync.Mutex
 	views            map[string]*view    // the views that are held
 	loading          map[string]*loading // the records that Load has read, by view; nil after the first use
-	link             *link               // nil while there is no session
+	attachment       *attachment         // nil while there is no session
 	lastSubscription uint64              // the number of the last subscription
 	wakeup           chan struct{}       // closed and replaced when waiting readers should check again
 	changed          []string            // the views for which Config.Changed has not been called yet
 	closed           bool
 }
 
-// link is the attached session. Its context ends with the session, or when it is detached.
-type link struct {
+// attachment is the attached session. Its context ends with the session, or when it is detached.
+type attachment struct {
 	session *session.Session
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -116,8 +116,8 @@ func (c *Copies) unlock() {
 	c.changed = nil
 	c.mu.Unlock()
 
-	for _, node := range changed {
-		c.config.Changed(node)
+	for _, viewName := range changed {
+		c.config.Changed(viewName)
 	}
 }
 
@@ -127,20 +127,20 @@ func (c *Copies) wakeReaders() {
 	c.wakeup = make(chan struct{})
 }
 
-func (c *Copies) newView(node string) (*view, error) {
-	baseView, _ := wire.SplitGroup(node)
+func (c *Copies) newView(viewName string) (*view, error) {
+	baseView, _ := wire.SplitGroup(viewName)
 	kind, err := follow.KindOf(c.config.Kinds, baseView)
 	if err != nil {
 		return nil, err
 	}
 
-	return &view{name: node, kind: kind, build: follow.BuildOf(c.config.Kinds, baseView)}, nil
+	return &view{name: viewName, kind: kind, build: follow.BuildOf(c.config.Kinds, baseView)}, nil
 }
 
 // Attach makes all held views follow a silo over s, replacing any earlier session, until s ends or detach is called. s may have
 // been started already.
 func (c *Copies) Attach(s *session.Session) (detach func()) {
-	l := &link{session: s}
+	l := &attachment{session: s}
 	l.ctx, l.cancel = context.WithCancel(s.Context())
 	s.HandleNotify(session.ServiceViewChanges, func(b []byte) error { return c.handleNotification(l, b) })
 
@@ -149,8 +149,8 @@ func (c *Copies) Attach(s *session.Session) (detach func()) {
 		defer c.unlock()
 
 		l.cancel()
-		if c.link == l {
-			c.relink(nil)
+		if c.attachment == l {
+			c.replaceSession(nil)
 		}
 	}
 
@@ -158,20 +158,20 @@ func (c *Copies) Attach(s *session.Session) (detach func()) {
 	defer c.unlock()
 
 	if !c.closed {
-		c.relink(l)
+		c.replaceSession(l)
 	}
 
 	context.AfterFunc(l.ctx, detach)
 	return detach
 }
 
-// relink replaces the session with l, which may be nil, and restarts the followers.
-func (c *Copies) relink(l *link) {
-	if c.link != nil {
-		c.link.cancel()
+// replaceSession replaces the session with l, which may be nil, and restarts the followers.
+func (c *Copies) replaceSession(l *attachment) {
+	if c.attachment != nil {
+		c.attachment.cancel()
 	}
 
-	c.link = l
+	c.attachment = l
 	for _, v := range c.views {
 		// Without the old session, nothing would report that a failure has ended. The copy is a state that the view has had, so
 		// show it.
@@ -187,21 +187,21 @@ func (c *Copies) relink(l *link) {
 //
 // Errors wrap Config.NotHeld, wire.ErrDenied, wire.ErrNoSuchKind, a *wire.BuildError, a *wire.OperatorError, ErrDropped,
 // ErrClosed or the error of ctx. A view that was denied is not held; the next call asks again.
-func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error) {
+func (c *Copies) Follow(ctx context.Context, viewName string) (wire.Followed, error) {
 	if q := wire.QueryOf(ctx); q != nil {
-		return nil, c.queryPage(ctx, node, q)
+		return nil, c.queryPage(ctx, viewName, q)
 	}
 
-	node = wire.Following(ctx, node)
+	viewName = wire.Following(ctx, viewName)
 	c.lock()
 	defer c.unlock()
 
-	earlier := c.views[node]
-	v, err := c.hold(node)
+	earlier := c.views[viewName]
+	v, err := c.hold(viewName)
 	for err == nil {
 		switch {
 		case v == earlier && errors.Is(v.releaseErr, wire.ErrDenied): // The permission may have been granted between the earlier request and this call.
-			v, err = c.hold(node)
+			v, err = c.hold(viewName)
 		case v.releaseErr != nil:
 			err = v.releaseErr
 		case v.failure != nil:
@@ -213,7 +213,7 @@ func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error)
 				c.restart(v)
 			}
 
-			err = c.wait(ctx, node)
+			err = c.wait(ctx, viewName)
 			if err != nil && v.lastErr != nil {
 				err = fmt.Errorf("%w; last error: %w", err, v.lastErr)
 			}
@@ -242,20 +242,20 @@ func refusalError(name string, err error) error {
 	return err
 }
 
-func (c *Copies) hold(node string) (*view, error) {
+func (c *Copies) hold(viewName string) (*view, error) {
 	if c.closed {
 		return nil, ErrClosed
 	}
-	if v := c.views[node]; v != nil {
+	if v := c.views[viewName]; v != nil {
 		return v, nil
 	}
 
-	v, err := c.newView(node)
+	v, err := c.newView(viewName)
 	if err != nil {
 		return nil, err
 	}
 
-	c.views[node] = v
+	c.views[viewName] = v
 	c.saveHeader(v)
 	c.restart(v)
 
@@ -268,15 +268,15 @@ func (c *Copies) isVisible(v *view) bool {
 }
 
 // wait blocks until wakeReaders is called, and tries to get a session if there is none. It releases the lock while it waits.
-func (c *Copies) wait(ctx context.Context, node string) error {
+func (c *Copies) wait(ctx context.Context, viewName string) error {
 	wakeup := c.wakeup
-	offline := c.link == nil
+	offline := c.attachment == nil
 	c.unlock()
 	defer c.lock()
 
 	if offline && c.config.Contact != nil {
 		if err := c.config.Contact(ctx); err != nil {
-			return fmt.Errorf("view %s: %w: %w", node, c.config.NotHeld, err)
+			return fmt.Errorf("view %s: %w: %w", viewName, c.config.NotHeld, err)
 		}
 	}
 
@@ -285,17 +285,17 @@ func (c *Copies) wait(ctx context.Context, node string) error {
 		return nil
 	case <-ctx.Done():
 		if offline {
-			return fmt.Errorf("view %s: %w: %w", node, c.config.NotHeld, context.Cause(ctx))
+			return fmt.Errorf("view %s: %w: %w", viewName, c.config.NotHeld, context.Cause(ctx))
 		}
-		return fmt.Errorf("view %s: waiting for its first copy: %w", node, context.Cause(ctx))
+		return fmt.Errorf("view %s: waiting for its first copy: %w", viewName, context.Cause(ctx))
 	}
 }
 
 // Release drops the copy of a view, and stops following it. Its watches end with ErrDropped.
-func (c *Copies) Release(node string) {
+func (c *Copies) Release(viewName string) {
 	c.lock()
 	defer c.unlock()
-	if v := c.views[node]; v != nil {
+	if v := c.views[viewName]; v != nil {
 		c.forget(v, ErrDropped)
 	}
 }
@@ -363,7 +363,7 @@ func (c *Copies) Clear() {
 func (c *Copies) Close() {
 	c.lock()
 	c.closed = true
-	c.relink(nil)
+	c.replaceSession(nil)
 
 	for _, v := range c.views {
 		v.releaseErr = ErrClosed

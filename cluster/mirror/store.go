@@ -52,14 +52,14 @@ type storeState struct {
 	confirmed     time.Time
 }
 
-func headerKey(node string) string { return keyPrefix + node + "/" }
+func headerKey(viewName string) string { return keyPrefix + viewName + "/" }
 
-func recordKey(node string, number uint64) string {
-	return fmt.Sprintf("%s%016x", headerKey(node), number)
+func recordKey(viewName string, number uint64) string {
+	return fmt.Sprintf("%s%016x", headerKey(viewName), number)
 }
 
 // ViewOf returns the view that a key of the store belongs to, or "", and whether the key is that of its header record.
-func ViewOf(key string) (node string, head bool) {
+func ViewOf(key string) (viewName string, isHeader bool) {
 	slash := strings.LastIndex(key, "/")
 	if slash < 0 || !strings.HasPrefix(key, keyPrefix) {
 		return "", false
@@ -67,15 +67,15 @@ func ViewOf(key string) (node string, head bool) {
 	return key[len(keyPrefix):slash], slash == len(key)-1
 }
 
-// code identifies the code that computes the view, as far as this node has it.
-func (v *view) code() uint64 {
+// codeHash identifies the code that computes the view, as far as this node has it.
+func (v *view) codeHash() uint64 {
 	return cmp.Or(v.build.Code, v.build.Fingerprint, v.kind.Bound.Fingerprint())
 }
 
 // matchesFingerprint reports whether a record with this fingerprint (the value of view.code when it was saved) was written by the
 // view's build. Older generated code has no Code, so its records have the Fingerprint.
 func (v *view) matchesFingerprint(fingerprint uint64) bool {
-	return fingerprint == v.code() || fingerprint != 0 && fingerprint == v.build.Fingerprint
+	return fingerprint == v.codeHash() || fingerprint != 0 && fingerprint == v.build.Fingerprint
 }
 
 func (c *Copies) save(key string, value []byte) {
@@ -116,7 +116,7 @@ func (c *Copies) saveRecord(v *view, flags byte, batch []byte) {
 	key := recordKey(v.name, v.stored.next)
 	frontier := v.contents.Frontier()
 	b := append(make([]byte, 0, 1+recordHeaderSize+len(batch)+8), format, flags)
-	b = wire.Append64(wire.Append64(wire.Append64(b, v.code()), frontier.Ingress), frontier.Number)
+	b = wire.Append64(wire.Append64(wire.Append64(b, v.codeHash()), frontier.Ingress), frontier.Number)
 	c.save(key, withChecksum(key, append(b, batch...)))
 	v.stored.next++
 }
@@ -195,17 +195,17 @@ func (c *Copies) Load(key string, value []byte) error {
 	}
 
 	slash := strings.LastIndex(rest, "/")
-	node, digits := rest[:max(0, slash)], rest[slash+1:]
+	viewName, digits := rest[:max(0, slash)], rest[slash+1:]
 	number, err := strconv.ParseUint(digits, 16, 63)
-	if key != headerKey(node) && (err != nil || key != recordKey(node, number)) {
-		node = "" // no view has this name
+	if key != headerKey(viewName) && (err != nil || key != recordKey(viewName, number)) {
+		viewName = "" // no view has this name
 	}
 
-	l := c.loading[node]
+	l := c.loading[viewName]
 	if l == nil {
 		l = &loading{}
-		l.view, _ = c.newView(node)
-		c.loading[node] = l
+		l.view, _ = c.newView(viewName)
+		c.loading[viewName] = l
 	}
 
 	body, intact := verifyChecksum(key, value)
@@ -280,12 +280,12 @@ func (l *loading) addRecord(number uint64, b []byte) bool {
 
 // finishLoading holds the views that were loaded, and deletes the records that no copy needs.
 func (c *Copies) finishLoading() {
-	for node, l := range c.loading {
+	for viewName, l := range c.loading {
 		// The first numObsolete keys are deleted: those before the copy's snapshot, or all keys if there is no header or no copy.
 		v := l.view
 		numObsolete := len(l.keys)
 		if l.held {
-			c.views[node] = v
+			c.views[viewName] = v
 			if v.contents != nil {
 				numObsolete = l.contentsStart
 				v.stored.torn = l.partial != nil

@@ -147,6 +147,6 @@ const (
 	// MaxLinks bounds the neighbours of a node in one group, and its contacts.
 	MaxLinks = 4096
 
-	maxStreams       = 1 << 15 // senders of a group that a node remembers
+	maxSenders       = 1 << 15 // senders of a group that a node remembers
 	maxMissingRanges = 1 << 15 // spans of a group that a node waits for
 )

@@ -81,11 +81,11 @@ package overlay
 //
 // # State of a broadcast
 //
-// For each sender, a group has a stream (plumtree.go). The stream's parent is the neighbour that pushes that sender's payloads to
-// this node, and its children are the neighbours that this node pushes to. stream.seen has the numbers of the broadcasts that
-// have arrived, and stream.missing those that were only announced. The group's log has the recent payloads of all senders, in the
-// order of arrival. Each link has two positions in that log: the entries before link.announced were announced to the neighbour,
-// and the entries before link.acked need no further announcement.
+// For each sender, a group has a senderState (plumtree.go). Its parent is the neighbour that pushes that sender's payloads to
+// this node, and its children are the neighbours that this node pushes to. senderState.seen has the numbers of the broadcasts
+// that have arrived, and senderState.missing those that were only announced. The group's log has the recent payloads of all
+// senders, in the order of arrival. Each link has two positions in that log: the entries before link.announced were announced to
+// the neighbour, and the entries before link.acked need no further announcement.
 //
 // # Terms
 //
@@ -96,10 +96,9 @@ package overlay
 //   - A passive peer is a node in HyParView's passive view: it is known, has no link, and can replace a lost neighbour.
 //   - A walk is a random walk: a message that is forwarded to random neighbours.
 //   - The leader is the lowest id that a node has heard of. It only distinguishes separate components, and sends adverts.
-//   - A stream is a node's state for the broadcasts of one sender in one group.
 //   - A broadcast has a sequence number, which its sender assigns, and a position in the log of each node.
 //   - Grafting a link makes it eager, so that it carries payloads. Pruning makes it lazy, so that it only announces them.
-//   - A hint is an announcement that is sent immediately and not acknowledged.
+//   - An immediate announcement ([KindHint]) is not batched with others, and is not acknowledged.
 //   - Sender.Run is the incarnation of a sender.
 //   - A component is a set of nodes that reach each other over links.
 //   - An advert is a broadcast to Everybody that names the leader of one component of a group.

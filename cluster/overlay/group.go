@@ -24,12 +24,12 @@ type group struct {
 	retryIn, retryInterval int              // in heartbeats: the countdown to the next retry, and the current interval
 	lastLinked             time.Duration    // when a link was last known to work; 0: never
 
-	streams    map[Sender]*stream
-	log        log
-	waiting    []*stream     // the streams that have missing ranges
-	numMissing int           // the number of missing ranges in all streams
-	graftAt    time.Duration // when graftOverdue is due
-	announceAt time.Duration // when announceAll is due
+	senderStates map[Sender]*senderState
+	log          log
+	waiting      []*senderState // the senders that have missing ranges
+	numMissing   int            // the number of missing ranges of all senders
+	graftAt      time.Duration  // when graftOverdue is due
+	announceAt   time.Duration  // when announceAll is due
 }
 
 func (m *Machine) group(id Group) *group {
@@ -112,16 +112,16 @@ type leftGroup struct {
 }
 
 func (f *leftGroups) keep(g *group) {
-	if len(g.streams) == 0 {
+	if len(g.senderStates) == 0 {
 		return
 	}
 
-	seen := make(map[Sender]numberSet, len(g.streams))
-	for sender, s := range g.streams {
+	seen := make(map[Sender]numberSet, len(g.senderStates))
+	for sender, s := range g.senderStates {
 		seen[sender] = s.seen
 	}
 
-	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], leftGroup{g.id, seen, g.m.now + streamRetainFactor*g.m.cfg.Retain})
+	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], leftGroup{g.id, seen, g.m.now + senderRetainFactor*g.m.cfg.Retain})
 }
 
 func (f leftGroups) has(id Group, sender Sender, number uint64) bool {

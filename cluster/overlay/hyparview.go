@@ -288,12 +288,12 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 func (h *hyParView) admit(newcomer Peer) {
 	g := h.g
 	m := h.g.m
-	if span := m.cfg.Heartbeat / 4; m.now >= h.windowEnd || h.quota == 0 {
+	if window := m.cfg.Heartbeat / 4; m.now >= h.windowEnd || h.quota == 0 {
 		if m.now >= h.windowEnd+m.cfg.Heartbeat {
 			h.admitted = 0
 		}
 
-		h.windowEnd = m.now + span
+		h.windowEnd = m.now + window
 		h.quota = max(minJoinQuota, h.admitted*3/2)
 		h.admitted = 0
 	}

@@ -22,30 +22,30 @@ type log struct {
 
 // entry is one broadcast in the log.
 type entry struct {
-	stream     *stream
-	number     uint64
-	sentAt     time.Duration // when its sender broadcast it, by this node's clock
-	from       machine.NodeID
-	payload    []byte
-	prevOffset uint32 // the distance back to the previous entry of the same stream; 0 if there is none
-	hops       uint16
-	kind       Kind
+	senderState *senderState
+	number      uint64
+	sentAt      time.Duration // when its sender broadcast it, by this node's clock
+	from        machine.NodeID
+	payload     []byte
+	prevOffset  uint32 // the distance back to the previous entry of the same sender; 0 if there is none
+	hops        uint16
+	kind        Kind
 }
 
 const entryOverhead = 64
 
 func (l *log) end() uint64 { return l.first + uint64(len(l.entries)) }
 
-// add appends an entry, and drops the oldest entries beyond limit bytes. The entries of one stream form a chain from the newest
-// backwards, so that find need not look at other streams: stream.logEnd is the position after the newest entry, and
+// add appends an entry, and drops the oldest entries beyond limit bytes. The entries of one sender form a chain from the newest
+// backwards, so that find need not look at those of other senders: senderState.logEnd is the position after the newest entry, and
 // entry.prevOffset leads to the previous one.
 func (l *log) add(e entry, limit int) {
-	if streamEnd := e.stream.logEnd; streamEnd > l.first {
-		e.prevOffset = uint32(l.end() + 1 - streamEnd)
+	if senderEnd := e.senderState.logEnd; senderEnd > l.first {
+		e.prevOffset = uint32(l.end() + 1 - senderEnd)
 	}
 
 	l.entries = append(l.entries, e)
-	e.stream.logEnd = l.end()
+	e.senderState.logEnd = l.end()
 
 	for l.bytes += len(e.payload) + entryOverhead; l.bytes > limit; {
 		l.pop()
@@ -75,8 +75,8 @@ func (l *log) displaces(size, limit int, after time.Duration) bool {
 	return false
 }
 
-// find returns the entries of a stream with the numbers first to last, oldest first.
-func (l *log) find(s *stream, first, last uint64) []*entry {
+// find returns the entries of a sender with the numbers first to last, oldest first.
+func (l *log) find(s *senderState, first, last uint64) []*entry {
 	var found []*entry
 	for entryEnd := s.logEnd; entryEnd > l.first && uint64(len(found)) <= last-first; {
 		e := &l.entries[entryEnd-1-l.first]

@@ -456,7 +456,7 @@ func (m *Machine) Stats() Stats {
 	s := m.stats
 	for _, g := range m.groups {
 		s.Retained += g.log.bytes
-		s.Senders += len(g.streams)
+		s.Senders += len(g.senderStates)
 	}
 
 	return s

@@ -13,61 +13,61 @@ import (
 // those of others (onGossip) both go to disseminate. A neighbour that pushes a payload without being the parent is pruned.
 // A neighbour that sends a graft becomes a child. repair.go announces broadcasts to all neighbours, and decides when to graft.
 
-// stream is a node's state for one sender in one group: the node's position in the sender's tree, and which broadcasts have
+// senderState is a node's state for one sender in one group: the node's position in the sender's tree, and which broadcasts have
 // arrived.
-type stream struct {
+type senderState struct {
 	Sender
-	parent    machine.NodeID   // the neighbour that pushes to this node
-	children  []machine.NodeID // the neighbours that this node pushes to, sorted
-	seen      numberSet
-	missing   []missingRange
-	checked   uint64        // gaps below this number have been reported
-	logEnd    uint64        // the position in the log after the stream's last entry
-	lastUsed  time.Duration // when the stream was last active
-	hintUntil time.Duration // until when broadcasts are hinted on lazy links
-	hops      uint16        // the hop count of the broadcast with the highest number
-	hintsLeft uint8         // how many more broadcasts may be hinted before hintUntil
-	waiting   bool          // whether the stream is in group.waiting
+	parent         machine.NodeID   // the neighbour that pushes to this node
+	children       []machine.NodeID // the neighbours that this node pushes to, sorted
+	seen           numberSet
+	missing        []missingRange
+	checked        uint64        // gaps below this number have been reported
+	logEnd         uint64        // the position in the log after the sender's last entry
+	lastUsed       time.Duration // when this state was last used
+	immediateUntil time.Duration // until when broadcasts are announced immediately on lazy links
+	hops           uint16        // the hop count of the broadcast with the highest number
+	immediateLeft  uint8         // how many more broadcasts may be announced immediately before immediateUntil
+	waiting        bool          // whether this state is in group.waiting
 }
 
 const (
-	streamRetainFactor = 5        // an idle stream is kept for this many times Config.Retain
+	senderRetainFactor = 5        // an idle sender's state is kept for this many times Config.Retain
 	busyBeats          = 2        // a broadcast is refused if it would evict one that is younger than this
-	maxHints           = 64       // the hints in one burst (see startHinting); the remaining broadcasts are announced together
+	maxImmediate       = 64       // the immediate announcements in one burst; the remaining broadcasts are announced together
 	maxGraftBytes      = 1 << 20  // the bytes sent in answer to one graft; the rest is requested again
 	maxPushBytes       = 32 << 20 // the bytes pushed in one step; the rest is announced, and then requested
 )
 
-// stream returns the stream of a sender, creating it if needed. It returns nil if the group already has maxStreams streams.
-func (g *group) stream(sender Sender) *stream {
-	s := g.streams[sender]
+// senderState returns the state for a sender, creating it if needed. It returns nil if the group already has maxSenders senders.
+func (g *group) senderState(sender Sender) *senderState {
+	s := g.senderStates[sender]
 	if s == nil {
-		if len(g.streams) >= maxStreams && sender != (Sender{g.m.self.ID, g.m.incarnation}) {
+		if len(g.senderStates) >= maxSenders && sender != (Sender{g.m.self.ID, g.m.incarnation}) {
 			return nil
 		}
 
-		if g.streams == nil {
-			g.streams = map[Sender]*stream{}
+		if g.senderStates == nil {
+			g.senderStates = map[Sender]*senderState{}
 		}
 
-		s = &stream{Sender: sender}
-		g.startHinting(s)
-		g.streams[sender] = s
+		s = &senderState{Sender: sender}
+		g.startImmediateAnnouncements(s)
+		g.senderStates[sender] = s
 	}
 
 	s.lastUsed = g.m.now
 	return s
 }
 
-// startHinting makes the node send hints for the next broadcasts of a stream, because neighbours may have no parent in its tree.
-// Links begin lazy, and a neighbour without a parent grafts as soon as it gets a hint. So the tree grows without waiting for
-// Config.Announce at each hop.
-func (g *group) startHinting(s *stream) {
-	if g.m.now >= s.hintUntil {
-		s.hintsLeft = maxHints
+// startImmediateAnnouncements makes the node announce the next broadcasts of a sender immediately (KindHint), because neighbours
+// may have no parent in its tree. Links begin lazy, and a neighbour without a parent grafts as soon as it gets such an
+// announcement. So the tree grows without waiting for Config.Announce at each hop.
+func (g *group) startImmediateAnnouncements(s *senderState) {
+	if g.m.now >= s.immediateUntil {
+		s.immediateLeft = maxImmediate
 	}
-	if s.hintsLeft > 0 {
-		s.hintUntil = g.m.now + 4*g.m.cfg.Graft
+	if s.immediateLeft > 0 {
+		s.immediateUntil = g.m.now + 4*g.m.cfg.Graft
 	}
 }
 
@@ -83,21 +83,21 @@ func (g *group) expire() {
 		return
 	}
 
-	for sender, s := range g.streams {
-		if m.now-s.lastUsed > streamRetainFactor*m.cfg.Retain && len(s.missing) == 0 {
-			delete(g.streams, sender)
+	for sender, s := range g.senderStates {
+		if m.now-s.lastUsed > senderRetainFactor*m.cfg.Retain && len(s.missing) == 0 {
+			delete(g.senderStates, sender)
 		}
 	}
 
-	if len(g.streams) == 0 {
-		g.streams = nil
+	if len(g.senderStates) == 0 {
+		g.senderStates = nil
 	}
 }
 
 // reportGaps reports as Missed the broadcasts that are missing before an entry that expires. They are even older, so no node
 // keeps them. Numbers before the first broadcast that arrived are not a gap, because the node may have joined later.
 func (g *group) reportGaps(e *entry) {
-	s := e.stream
+	s := e.senderState
 	if e.number <= s.checked {
 		return
 	}
@@ -140,7 +140,7 @@ func (g *group) originate(kind Kind, payload []byte) {
 		m.lastNumbers = map[Group]uint64{}
 	}
 
-	s := g.stream(Sender{m.self.ID, m.incarnation})
+	s := g.senderState(Sender{m.self.ID, m.incarnation})
 
 	// Skip numbers that have arrived from elsewhere under this node's name: seen.add accepts only new numbers.
 	for m.lastNumbers[g.id]++; s.seen.has(m.lastNumbers[g.id]); {
@@ -148,22 +148,22 @@ func (g *group) originate(kind Kind, payload []byte) {
 	}
 
 	if len(s.children) == 0 {
-		g.startHinting(s)
+		g.startImmediateAnnouncements(s)
 	}
 
-	g.disseminate(entry{stream: s, number: m.lastNumbers[g.id], sentAt: m.now, payload: bytes.Clone(payload), kind: kind})
+	g.disseminate(entry{senderState: s, number: m.lastNumbers[g.id], sentAt: m.now, payload: bytes.Clone(payload), kind: kind})
 }
 
-// onGossip handles a pushed payload. l is nil if this node has no link to the message's sender; the payload is accepted anyway. A
-// stream without a linked parent adopts the first neighbour that brings a new broadcast. Any other neighbour that pushes is
-// pruned.
+// onGossip handles a pushed payload. l is nil if this node has no link to the message's sender; the payload is accepted anyway.
+// If the node has no linked parent in the broadcast's tree, it adopts the first neighbour that brings a new broadcast. Any other
+// neighbour that pushes is pruned.
 func (g *group) onGossip(l *link, msg *Message) {
 	m := g.m
-	if msg.Age > 2*m.cfg.Retain { // its stream may be forgotten, and then it would be delivered twice
+	if msg.Age > 2*m.cfg.Retain { // its sender's state may be forgotten, and then it would be delivered twice
 		return
 	}
 
-	s := g.stream(msg.Span.Sender)
+	s := g.senderState(msg.Span.Sender)
 	if s == nil {
 		return
 	}
@@ -187,14 +187,14 @@ func (g *group) onGossip(l *link, msg *Message) {
 	}
 
 	hops := uint16(min(msg.Span.Hops+1, maxHops))
-	g.disseminate(entry{stream: s, number: number, sentAt: m.now - msg.Age, from: from, payload: bytes.Clone(msg.Payload), hops: hops, kind: msg.Kind})
+	g.disseminate(entry{senderState: s, number: number, sentAt: m.now - msg.Age, from: from, payload: bytes.Clone(msg.Payload), hops: hops, kind: msg.Kind})
 	g.markArrived(s, number)
 }
 
 // disseminate delivers a new broadcast, keeps it, pushes it to the children, and schedules its announcement.
 func (g *group) disseminate(e entry) {
 	m := g.m
-	s := e.stream
+	s := e.senderState
 	s.seen.add(e.number)
 
 	if e.number == s.latest() {
@@ -223,11 +223,11 @@ func (g *group) disseminate(e entry) {
 	}
 
 	g.announceSoon()
-	if m.now >= s.hintUntil || s.hintsLeft == 0 {
+	if m.now >= s.immediateUntil || s.immediateLeft == 0 {
 		return
 	}
 
-	s.hintsLeft--
+	s.immediateLeft--
 	for _, l := range g.links {
 		if _, eager := slices.BinarySearch(s.children, l.ID); l.up && !eager && l.ID != e.from && l.ID != s.Node {
 			g.send(l.Peer, Message{Kind: KindHint, Span: e.span()})
@@ -252,14 +252,14 @@ func (g *group) pushBeforeLeaving(l *link) {
 	}
 }
 
-func (e *entry) span() Span { return Span{e.stream.Sender, e.number, e.number, int(e.hops)} }
+func (e *entry) span() Span { return Span{e.senderState.Sender, e.number, e.number, int(e.hops)} }
 
-func (s *stream) span(first, last uint64) Span {
+func (s *senderState) span(first, last uint64) Span {
 	return Span{Sender: s.Sender, First: first, Last: last}
 }
 
 // latest is the highest number that has arrived.
-func (s *stream) latest() uint64 {
+func (s *senderState) latest() uint64 {
 	if len(s.seen) == 0 {
 		return 0
 	}
@@ -283,7 +283,7 @@ func (g *group) onTree(l *link, msg *Message) {
 	case KindGraft:
 		g.onGraft(l, msg)
 	case KindPrune:
-		if s := g.streams[msg.Span.Sender]; s != nil {
+		if s := g.senderStates[msg.Span.Sender]; s != nil {
 			s.children = slices.DeleteFunc(s.children, func(id machine.NodeID) bool { return id == l.ID })
 		}
 	}
@@ -292,7 +292,7 @@ func (g *group) onTree(l *link, msg *Message) {
 // onGraft makes a neighbour a child. If the message has Force set, it also pushes the payloads of the span that the log still
 // has.
 func (g *group) onGraft(l *link, msg *Message) {
-	s := g.streams[msg.Span.Sender]
+	s := g.senderStates[msg.Span.Sender]
 	if s == nil {
 		return
 	}
@@ -316,7 +316,7 @@ func (g *group) onGraft(l *link, msg *Message) {
 }
 
 // graft makes a neighbour the parent in a tree, and, if fetch is true, asks it for the payloads of a span.
-func (g *group) graft(s *stream, l *link, span Span, fetch bool) {
+func (g *group) graft(s *senderState, l *link, span Span, fetch bool) {
 	if old := g.link(s.parent); old != nil && old != l {
 		g.send(old.Peer, Message{Kind: KindPrune, Span: span})
 	}

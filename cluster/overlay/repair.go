@@ -20,8 +20,8 @@ const (
 	fastGraftAttempts = 8 // the number of unanswered grafts after which the interval between grafts grows
 )
 
-// missingRange is a range of broadcasts that were announced and have not arrived. The missing ranges of a stream are sorted, and
-// overlap neither each other nor stream.seen.
+// missingRange is a range of broadcasts that were announced and have not arrived. The missing ranges of a sender are sorted, and
+// overlap neither each other nor senderState.seen.
 type missingRange struct {
 	numberRange
 	holders    [4]machine.NodeID // the last neighbours that announced the range, and so hold its payloads
@@ -80,7 +80,7 @@ func (g *group) announce(l *link) bool {
 	for i := l.announced; i < end; i++ {
 		e := &g.log.entries[i-g.log.first]
 		// An entry that came over an earlier link may have come from an earlier incarnation of the peer.
-		if peerHasIt := e.from == l.ID && i >= l.logStart || e.stream.Sender == (Sender{l.ID, l.incarnation}); !peerHasIt && !g.isExpired(e) {
+		if peerHasIt := e.from == l.ID && i >= l.logStart || e.senderState.Sender == (Sender{l.ID, l.incarnation}); !peerHasIt && !g.isExpired(e) {
 			spans = append(spans, e.span())
 		}
 	}
@@ -155,9 +155,9 @@ func (g *group) onAnnounce(l *link, msg *Message) {
 }
 
 // noteAnnounced records that a neighbour has a span, and adds missing ranges for the parts that this node lacks. It returns false
-// if the limit of streams or of missing ranges is reached.
-func (g *group) noteAnnounced(l *link, span Span, hint bool) bool {
-	m, s := g.m, g.stream(span.Sender)
+// if the limit of senders or of missing ranges is reached.
+func (g *group) noteAnnounced(l *link, span Span, immediate bool) bool {
+	m, s := g.m, g.senderState(span.Sender)
 	if s == nil {
 		return false
 	}
@@ -193,8 +193,9 @@ func (g *group) noteAnnounced(l *link, span Span, hint bool) bool {
 				w.shortest = route{l.ID, span.Last, span.Hops}
 			}
 
-			// Without a parent nothing will be pushed. A parent hints only the broadcasts that it has not pushed.
-			if g.link(s.parent) == nil || hint && l.ID == s.parent && w.attempts == 0 {
+			// Without a parent nothing will be pushed. A parent sends immediate announcements only for the broadcasts that it has
+			// not pushed.
+			if g.link(s.parent) == nil || immediate && l.ID == s.parent && w.attempts == 0 {
 				g.requestMissing(s, w, l)
 			}
 
@@ -208,7 +209,7 @@ func (g *group) noteAnnounced(l *link, span Span, hint bool) bool {
 
 // shortenPath is the paper's tree optimisation: a lazy link that offers a shorter path becomes the eager link. Only the latest
 // broadcast can show this, because s.hops belongs to that broadcast. The graft fetches nothing.
-func (g *group) shortenPath(s *stream, candidate route) {
+func (g *group) shortenPath(s *senderState, candidate route) {
 	if candidate.number != s.latest() || candidate.hops+1 >= int(s.hops) || candidate.neighbour == s.parent {
 		return
 	}
@@ -220,11 +221,11 @@ func (g *group) shortenPath(s *stream, candidate route) {
 }
 
 // missingFrom returns the index of the first missing range that ends at n or later.
-func (s *stream) missingFrom(n uint64) int {
+func (s *senderState) missingFrom(n uint64) int {
 	return sort.Search(len(s.missing), func(i int) bool { return s.missing[i].last >= n })
 }
 
-func (g *group) addMissing(s *stream, i int, w missingRange) {
+func (g *group) addMissing(s *senderState, i int, w missingRange) {
 	if !s.waiting {
 		s.waiting, g.waiting = true, append(g.waiting, s)
 	}
@@ -233,7 +234,7 @@ func (g *group) addMissing(s *stream, i int, w missingRange) {
 }
 
 // markArrived removes a broadcast that has arrived from the missing ranges.
-func (g *group) markArrived(s *stream, n uint64) {
+func (g *group) markArrived(s *senderState, n uint64) {
 	i := s.missingFrom(n)
 	if i == len(s.missing) || s.missing[i].first > n {
 		return
@@ -261,7 +262,7 @@ func (g *group) markArrived(s *stream, n uint64) {
 }
 
 // requestMissing grafts a link to fetch a missing range, and sets the time of the next attempt.
-func (g *group) requestMissing(s *stream, w *missingRange, l *link) {
+func (g *group) requestMissing(s *senderState, w *missingRange, l *link) {
 	m := g.m
 	w.attempts++
 	w.due = m.now + 2*m.cfg.Graft
@@ -269,7 +270,7 @@ func (g *group) requestMissing(s *stream, w *missingRange, l *link) {
 		w.due = m.now + 8*m.cfg.Graft
 	}
 
-	g.startHinting(s) // the nodes further down the tree may lack a parent too
+	g.startImmediateAnnouncements(s) // the nodes further down the tree may lack a parent too
 	g.graft(s, l, s.span(w.first, w.last), true)
 }
 
@@ -277,7 +278,7 @@ func (g *group) requestMissing(s *stream, w *missingRange, l *link) {
 func (g *group) graftOverdue() {
 	m := g.m
 	g.graftAt = never
-	g.waiting = slices.DeleteFunc(g.waiting, func(s *stream) bool {
+	g.waiting = slices.DeleteFunc(g.waiting, func(s *senderState) bool {
 		s.missing = slices.DeleteFunc(s.missing, func(w missingRange) bool {
 			if m.now-w.since <= m.cfg.Retain {
 				return false

@@ -157,8 +157,8 @@ func TestANeighbourCannotFillMemory(t *testing.T) {
 	}
 
 	require.Equal(t, maxMissingRanges, m.base.numMissing)
-	require.Len(t, m.base.streams, maxStreams)
-	require.Len(t, m.base.streams[Sender{4, 1}].seen, maxRanges)
+	require.Len(t, m.base.senderStates, maxSenders)
+	require.Len(t, m.base.senderStates[Sender{4, 1}].seen, maxRanges)
 
 	for i := range machine.NodeID(MaxLinks + 10) {
 		receive(i+2, Message{Kind: KindRequest, Client: true})

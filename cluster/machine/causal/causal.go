@@ -7,9 +7,9 @@
 // sets and the counter atomically. So a read reveals which transactions are visible.
 //
 // A region is a cluster. A transaction commits in one region and reaches the others later. A history passes if each read shows
-// whole transactions with all their causes, no region loses what it has shown, and all regions end in the same state, which
-// includes everything that has committed. A transaction in doubt may or may not be visible, but in the end all regions must agree
-// on it.
+// whole transactions with all their causes, no region loses what an earlier read has returned, and all regions end in the same
+// state, which includes everything that has committed. A transaction in doubt may or may not be visible, but in the end all
+// regions must agree on it.
 package causal
 
 import (
@@ -99,13 +99,13 @@ func (h *History) Check() error {
 
 func (h *History) checkRead(r Read) error {
 	transactions := r.Blocks()
-	shown := make([]bool, len(h.Blocks))
+	visible := make([]bool, len(h.Blocks))
 	sum := int64(0)
 	for _, n := range transactions {
 		if n < 0 || n >= len(h.Blocks) || h.Blocks[n].Outcome == Aborted {
 			return fmt.Errorf("%w: transaction %d", ErrInvented, n)
 		}
-		shown[n] = true
+		visible[n] = true
 		sum = sum + h.Blocks[n].Amount
 	}
 
@@ -121,7 +121,7 @@ func (h *History) checkRead(r Read) error {
 		}
 
 		for _, cause := range h.Blocks[n].Causes {
-			if !shown[cause] {
+			if !visible[cause] {
 				return fmt.Errorf("%w: transaction %d without transaction %d", ErrOrder, n, cause)
 			}
 		}

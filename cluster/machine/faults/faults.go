@@ -35,8 +35,8 @@ const (
 	Permits       Fault = "permits"        // a saga's limiter never asks a run whether it still needs its permit
 )
 
-// TakeBack lets a method continue without reacquiring the turn that it has temporarily released. It is in both Simulated and
-// Rules.
+// TakeBack lets a method continue without reacquiring the turn that it has temporarily released. It is listed in both [Simulated]
+// and [Rules].
 const TakeBack Fault = "take-back"
 
 // Simulated lists the faults for which the simulator has a checker, and the chaos tests have none.

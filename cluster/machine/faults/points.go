@@ -2,7 +2,7 @@ package faults
 
 import "sync/atomic"
 
-// Calls of Probe and Pause, together called points, mark rare branches of the engines, like BUGGIFY and CODE_PROBE in
+// Calls of Probe and Pause are instrumentation points. They mark rare branches of the engines, like BUGGIFY and CODE_PROBE in
 // FoundationDB. The simulator finds them in the source, so a name must be a string literal that no other point has, such as
 // "variables/handover-refused".
 

@@ -23,7 +23,7 @@ type Run[M any] struct {
 	*sim.Sim[M]
 	history   *sim.History[M]
 	set       Set
-	safe      bool   // messages that are sent now are never omitted
+	lossless  bool   // messages that are sent now are never omitted
 	omittable []bool // for each message in the history, whether it could have been omitted
 	omitted   []int  // the history indexes of the omitted messages
 	reached   map[outcome]historyPoint
@@ -54,13 +54,13 @@ func (r *Run[M]) Reached(node machine.NodeID, fact string) {
 
 // Lossy sets whether messages that are sent from now on may be omitted. Initially they may. Switch it off while a cluster forms,
 // or to give a protocol time for its repairs.
-func (r *Run[M]) Lossy(on bool) { r.safe = !on }
+func (r *Run[M]) Lossy(on bool) { r.lossless = !on }
 
 // omit reports whether to drop a message. The simulator calls it once for each message that it adds to the history, so
 // r.omittable has the same indexes.
 func (r *Run[M]) omit(m sim.Sent[M]) bool {
-	r.omittable = append(r.omittable, !r.safe)
-	if r.safe || !slices.Contains(r.set, nameOf(m)) {
+	r.omittable = append(r.omittable, !r.lossless)
+	if r.lossless || !slices.Contains(r.set, nameOf(m)) {
 		return false
 	}
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// The search is breadth-first. It plays the scenario twice without omissions, to check that it is deterministic. Each run that
+// The search is breadth-first. It runs the scenario twice without omissions, to check that it is deterministic. Each run that
 // passes yields hypotheses with one more omitted message, taken from the lineage of its outcomes (lineage.go). The first run that
 // fails is shrunk to a smallest failing subset.
 

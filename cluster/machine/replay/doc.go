@@ -13,6 +13,6 @@
 // A seed's run is reproducible with the same code, build flags and kind of machine. It does not depend on the machine's load and
 // time zone, nor on the size of the environment and the arguments. The test may use files below os.TempDir. If it resolves
 // symbolic links there, as an incremental backup does, a replay needs the same TMPDIR. It must not use sockets, other processes,
-// or goroutines that run outside the synctest bubble. Any additional allocation shifts the rest of the run, so a test with
-// optional output must format that output in either case.
+// or goroutines that run outside the synctest bubble. Any additional allocation changes the scheduling of the rest of the run, so
+// a test with optional output must format that output in either case.
 package replay

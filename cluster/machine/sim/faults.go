@@ -22,9 +22,9 @@ type Faults struct {
 	MayWipe func(machine.NodeID) bool
 }
 
-// disturbance is the state of one call of Disturb. Calm sets stopped. down holds the nodes that the disturbance has crashed or
+// faultInjection is the state of one call of Disturb. Calm sets stopped. down holds the nodes that this call has crashed or
 // wiped, until their restart is due.
-type disturbance struct {
+type faultInjection struct {
 	stopped bool
 	down    map[machine.NodeID]bool
 }
@@ -39,8 +39,8 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 		f.MaxDown = max(0, (len(s.order)-1)/2)
 	}
 
-	dist := &disturbance{down: map[machine.NodeID]bool{}}
-	s.faults = dist
+	injection := &faultInjection{down: map[machine.NodeID]bool{}}
+	s.faults = injection
 	end := s.now + d
 
 	// repeat causes a fault repeatedly, at intervals that are exponentially distributed with the given mean.
@@ -52,7 +52,7 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 		var next func()
 		next = func() {
 			s.After(s.expDuration(mean), func() {
-				if dist.stopped || s.now >= end {
+				if injection.stopped || s.now >= end {
 					return
 				}
 				fault()
@@ -88,14 +88,14 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 	kill := func(crash func(machine.NodeID), allowed func(machine.NodeID) bool) func() {
 		return func() {
 			id := s.randomNode()
-			if !s.Up(id) || len(dist.down) >= f.MaxDown || allowed != nil && !allowed(id) {
+			if !s.Up(id) || len(injection.down) >= f.MaxDown || allowed != nil && !allowed(id) {
 				return
 			}
 
 			crash(id)
-			dist.down[id] = true
+			injection.down[id] = true
 			s.After(s.expDuration(f.Lasting), func() {
-				delete(dist.down, id)
+				delete(injection.down, id)
 				s.Restart(id)
 			})
 		}

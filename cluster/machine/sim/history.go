@@ -22,7 +22,7 @@ type History[M any] struct {
 	Running  int       // the event that is running now; None while the test's own code runs
 
 	omit         func(Sent[M]) bool
-	streams      map[stream]int // the number of messages sent on each stream
+	sentCounts   map[linkAndType]int // the number of messages sent, by link and type
 	nodes        map[machine.NodeID]*rand.Rand
 	source       rand.PCG
 	deliveryRand *rand.Rand // decides one message's delay, loss and duplication; send reseeds its source for each message
@@ -46,8 +46,8 @@ type Sent[M any] struct {
 	Body M
 }
 
-// stream identifies the messages of one type on one link.
-type stream struct {
+// linkAndType identifies the messages of one type on one link.
+type linkAndType struct {
 	Link
 	typ string
 }
@@ -63,7 +63,7 @@ func (s *Sim[M]) Record(omit func(Sent[M]) bool) *History[M] {
 		panic("sim: Record must be called before anything happens")
 	}
 
-	h := &History[M]{Running: None, omit: omit, streams: map[stream]int{}, nodes: map[machine.NodeID]*rand.Rand{}}
+	h := &History[M]{Running: None, omit: omit, sentCounts: map[linkAndType]int{}, nodes: map[machine.NodeID]*rand.Rand{}}
 	h.deliveryRand = rand.New(&h.source)
 	s.history = h
 
@@ -72,8 +72,8 @@ func (s *Sim[M]) Record(omit func(Sent[M]) bool) *History[M] {
 
 // send records a message. It returns the message's index, the random source that decides its delivery, and whether to omit it.
 func (h *History[M]) send(seed uint64, now time.Duration, l Link, typ string, m M) (index int, deliveryRand *rand.Rand, omitted bool) {
-	h.streams[stream{l, typ}]++
-	sent := Sent[M]{Link: l, Type: typ, N: h.streams[stream{l, typ}], At: now, By: h.Running, Past: len(h.Events), Body: m}
+	h.sentCounts[linkAndType{l, typ}]++
+	sent := Sent[M]{Link: l, Type: typ, N: h.sentCounts[linkAndType{l, typ}], At: now, By: h.Running, Past: len(h.Events), Body: m}
 	h.Messages = append(h.Messages, sent)
 	typeHash := fnv.New64a()
 	_, _ = typeHash.Write([]byte(typ)) // cannot fail

@@ -76,7 +76,7 @@ type Sim[M any] struct {
 	links  map[Link]*linkState
 	counts counts
 	trace  trace[M]
-	faults *disturbance
+	faults *faultInjection
 
 	history *History[M] // nil unless the run is recorded
 }

@@ -13,10 +13,10 @@
 //     cache has a field for its size: StateCache=4000 holds about 16 states.
 //   - How much a ledger keeps for idle clients and for one principal.
 //   - Grace periods on which a guarantee depends, such as how long a former replica of a variable keeps the ledger's deltas. The
-//     simulator lets a cluster age instead.
+//     simulator instead keeps a cluster idle until they are over.
 //   - The timeout and the delay with which a silo tells the ledger what it has stored.
-//   - The upper limits of backoffs and streaks, the size from which a value is sent as a patch, and the heartbeat interval, which
-//     the election timeout bounds.
+//   - The upper limits of backoffs and of the consecutive successes that an early lock release requires, the size from which a
+//     value is sent as a patch, and the heartbeat interval, which the election timeout bounds.
 //   - The bits of link.Mode that define the semantics of a transaction: checks, read-only, validated and deletes. Tuning
 //     parameters can turn off the effects of the other four bits.
 //

@@ -8,8 +8,8 @@ import "errors"
 func Get() *Values { return &defaults }
 
 // Set accepts only "" in this build.
-func Set(choice string) error {
-	if choice != "" {
+func Set(settings string) error {
+	if settings != "" {
 		return errors.New("this build cannot change tunings: build it with -tags faults")
 	}
 	return nil

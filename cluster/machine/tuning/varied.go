@@ -25,14 +25,14 @@ func init() {
 // Get returns the values of this process. The caller must not change them.
 func Get() *Values { return current.Load() }
 
-// Set changes the values of this process, even while it is running. It starts from the defaults, and applies each word of choice:
+// Set changes the values of this process, even while it is running. It starts from the defaults, and applies each word of settings:
 //
 //	off        turns off all optimizations
 //	random=7   gives each field its default or an extreme, chosen by that seed
 //	MaxHeld=3  sets one field
-func Set(choice string) error {
+func Set(settings string) error {
 	values := defaults
-	for word := range strings.FieldsSeq(choice) {
+	for word := range strings.FieldsSeq(settings) {
 		if err := apply(reflect.ValueOf(&values).Elem(), word); err != nil {
 			return fmt.Errorf("tuning %q: %w", word, err)
 		}
@@ -42,7 +42,7 @@ func Set(choice string) error {
 	return nil
 }
 
-// apply applies one word of a choice. For "random", each field draws one of its extremes, or the index after them, which
+// apply applies one word of the settings. For "random", each field draws one of its extremes, or the index after them, which
 // leaves the field as it is.
 func apply(values reflect.Value, word string) (err error) {
 	name, text, _ := strings.Cut(word, "=")

@@ -10,8 +10,8 @@ import (
 )
 
 func TestChoices(t *testing.T) {
-	of := func(choice string) Values {
-		require.NoError(t, Set(choice))
+	of := func(settings string) Values {
+		require.NoError(t, Set(settings))
 		return *Get()
 	}
 
@@ -19,9 +19,9 @@ func TestChoices(t *testing.T) {
 	require.Equal(t, []any{false, 0, 3, defaults.AskTime}, []any{off.Patches, off.PlannedTries, off.MaxHeld, off.AskTime})
 
 	for seed := range 50 {
-		choice := fmt.Sprint("random=", seed)
-		require.Equal(t, of(choice), of(choice))
-		require.NotEqual(t, of(choice), of(choice+"1"))
+		settings := fmt.Sprint("random=", seed)
+		require.Equal(t, of(settings), of(settings))
+		require.NotEqual(t, of(settings), of(settings+"1"))
 	}
 
 	require.Equal(t, defaults, of(""))

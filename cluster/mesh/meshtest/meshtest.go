@@ -37,8 +37,8 @@ type Mesh struct {
 	// Disks gives each node a store that outlives its crashes.
 	Disks bool
 
-	config mesh.Config
-	worlds map[machine.NodeID]*world
+	config       mesh.Config
+	environments map[machine.NodeID]*environment
 }
 
 // New returns a mesh without nodes. By default they log nothing.
@@ -47,9 +47,9 @@ func New(s *sim.Sim[overlaytest.Packet], c mesh.Config) *Mesh {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 
-	m := &Mesh{Overlay: overlaytest.New(s, c.Overlay), config: c, worlds: map[machine.NodeID]*world{}}
+	m := &Mesh{Overlay: overlaytest.New(s, c.Overlay), config: c, environments: map[machine.NodeID]*environment{}}
 	m.Overlay.OnStart = m.start
-	m.Overlay.OnEvent = func(n *overlaytest.Node, e overlay.Event) { m.worlds[n.ID()].event(e) }
+	m.Overlay.OnEvent = func(n *overlaytest.Node, e overlay.Event) { m.environments[n.ID()].event(e) }
 
 	return m
 }
@@ -61,17 +61,17 @@ func (m *Mesh) Add(contacts ...machine.NodeID) machine.NodeID { return m.Overlay
 func (m *Mesh) Grow(n int) { m.Overlay.Grow(n) }
 
 // Node returns the current or last incarnation of a node. Do not write to one that has crashed.
-func (m *Mesh) Node(id machine.NodeID) *mesh.Node { return m.worlds[id].node }
+func (m *Mesh) Node(id machine.NodeID) *mesh.Node { return m.environments[id].node }
 
 // Disk returns the store of a node, or nil if it has none. To restart from an old Copy, set that as Config.Store in Configure.
-func (m *Mesh) Disk(id machine.NodeID) *store.Memory { return m.worlds[id].disk }
+func (m *Mesh) Disk(id machine.NodeID) *store.Memory { return m.environments[id].disk }
 
 // Now is the simulator's time, as the nodes see it.
 func (m *Mesh) Now() time.Time { return epoch.Add(m.Overlay.Sim.Now()) }
 
 // Close closes all nodes.
 func (m *Mesh) Close() {
-	for _, r := range m.worlds {
+	for _, r := range m.environments {
 		_ = r.node.Close() // no node is left to receive its writes, and a test may have filled its store
 	}
 }
@@ -79,13 +79,13 @@ func (m *Mesh) Close() {
 // start opens a mesh node each time the simulator starts an overlay node. A restarted node gets a copy of its store, unless
 // it has lost its disk.
 func (m *Mesh) start(n *overlaytest.Node) {
-	r := &world{overlay: n, diskNumber: n.Env.DiskNumber()}
+	r := &environment{overlay: n, diskNumber: n.Env.DiskNumber()}
 	c := m.config
 	if m.Disks {
 		c.Store = store.NewMemory()
 	}
 
-	if previous := m.worlds[n.ID()]; previous != nil {
+	if previous := m.environments[n.ID()]; previous != nil {
 		if previous.disk != nil && previous.diskNumber == r.diskNumber {
 			c.Store = previous.disk.Copy() // copied first, so that it excludes what Close still writes
 		}
@@ -95,7 +95,7 @@ func (m *Mesh) start(n *overlaytest.Node) {
 	if m.Configure != nil {
 		m.Configure(n.ID(), &c)
 	}
-	if len(m.worlds) > 0 {
+	if len(m.environments) > 0 {
 		c.Join = "the simulator" // marks it as not being the first node
 	}
 
@@ -106,13 +106,13 @@ func (m *Mesh) start(n *overlaytest.Node) {
 		panic(err)
 	}
 
-	m.worlds[n.ID()] = r
+	m.environments[n.ID()] = r
 }
 
 var epoch = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// world is the seam.World of one incarnation of a simulated node.
-type world struct {
+// environment is the seam.World of one incarnation of a simulated node.
+type environment struct {
 	overlay    *overlaytest.Node
 	node       *mesh.Node
 	event      func(overlay.Event)
@@ -120,7 +120,7 @@ type world struct {
 	diskNumber int
 }
 
-func (r *world) Start(period time.Duration, event func(overlay.Event), tick func()) (overlay.Overlay, machine.Incarnation, error) {
+func (r *environment) Start(period time.Duration, event func(overlay.Event), tick func()) (overlay.Overlay, machine.Incarnation, error) {
 	env := r.overlay.Env
 	r.event = event
 	env.After(time.Duration(env.Rand().Int64N(int64(period))), func() { // a random offset, so that nodes do not tick in lockstep
@@ -131,8 +131,8 @@ func (r *world) Start(period time.Duration, event func(overlay.Event), tick func
 	return r.overlay, env.Incarnation(), nil
 }
 
-func (r *world) Stop()           { _ = r.overlay.Leave() } // fails after a crash
-func (r *world) Now() time.Time  { return epoch.Add(r.overlay.Env.Now()) }
-func (r *world) Random() uint64  { return r.overlay.Env.Rand().Uint64() }
-func (*world) Troubles() []error { return nil }
-func (*world) Simulated() bool   { return true }
+func (r *environment) Stop()           { _ = r.overlay.Leave() } // fails after a crash
+func (r *environment) Now() time.Time  { return epoch.Add(r.overlay.Env.Now()) }
+func (r *environment) Random() uint64  { return r.overlay.Env.Rand().Uint64() }
+func (*environment) Troubles() []error { return nil }
+func (*environment) Simulated() bool   { return true }

@@ -91,6 +91,7 @@ func Decode(b []byte) (*Message, error) {
 	return m, nil
 }
 
+// appendNames and decodeNames encode and decode the element ids in Message.Drop.
 func appendNames(b []byte, n protowire.Number, ids []uint64) []byte {
 	var all []byte
 	for _, id := range ids {
@@ -106,7 +107,7 @@ func decodeNames(_ []uint64, f wire.Field) ([]uint64, error) {
 func appendCells(b []byte, n protowire.Number, cells []Cell) []byte {
 	var all []byte
 	for _, c := range cells {
-		all = wire.Append32(wire.Append64(all, c.ids), c.checks)
+		all = wire.Append32(wire.Append64(all, c.ids), c.checksums)
 	}
 	return wire.AppendBytes(b, n, all)
 }

@@ -25,8 +25,8 @@ const (
 // Seed is the seed with which a silo hashes elements. It is random, so that nobody can store elements that collide on every silo.
 type Seed uint64
 
-// Hash returns the id of an encoded element, and its contribution to a Whole.
-func (s Seed) Hash(elem string) (id, part uint64) {
+// Hash returns the id of an encoded element, and its contribution to the set hash ([Whole]).
+func (s Seed) Hash(elem string) (id, contribution uint64) {
 	h := xxh3.HashString128Seed(elem, uint64(s))
 	return h.Lo, h.Hi
 }
@@ -35,18 +35,18 @@ func (s Seed) Hash(elem string) (id, part uint64) {
 // gone wrong.
 type Whole struct{ Count, Sum uint64 }
 
-// Add adds an element's part with a weight of +1, and removes it with -1.
-func (w *Whole) Add(part uint64, weight int64) {
+// Add adds an element's contribution (see [Seed.Hash]) with a weight of +1, and removes it with -1.
+func (w *Whole) Add(contribution uint64, weight int64) {
 	w.Count += uint64(weight)
-	w.Sum += uint64(weight) * part
+	w.Sum += uint64(weight) * contribution
 }
 
 // After returns the value of w after a batch is applied. The error is a *flow.BatchError.
 func (w Whole) After(s Seed, batch []byte) (Whole, error) {
 	items, err := flow.DecodeBatch(batch, follow.Opaque)
 	for _, it := range items {
-		_, part := s.Hash(it.Elem)
-		w.Add(part, it.Weight)
+		_, contribution := s.Hash(it.Elem)
+		w.Add(contribution, it.Weight)
 	}
 
 	return w, err
@@ -54,15 +54,15 @@ func (w Whole) After(s Seed, batch []byte) (Whole, error) {
 
 // Cell is the XOR of some ids, and the XOR of their checksums.
 type Cell struct {
-	ids    uint64
-	checks uint32
+	ids       uint64
+	checksums uint32
 }
 
 func cellOf(id uint64) Cell { return Cell{id, uint32(mix(^id))} }
 
-func (c *Cell) flip(d Cell) {
+func (c *Cell) xor(d Cell) {
 	c.ids = c.ids ^ d.ids
-	c.checks = c.checks ^ d.checks
+	c.checksums = c.checksums ^ d.checksums
 }
 
 // pure reports whether the cell holds exactly one id. It has a false positive once in 2³² times.
@@ -97,7 +97,7 @@ type Table []Cell
 func (t Table) Flip(id uint64) {
 	c := cellOf(id)
 	for w := (walk{id: id}); int(w.index) < len(t); w.next() {
-		t[w.index].flip(c)
+		t[w.index].xor(c)
 	}
 }
 
@@ -110,7 +110,7 @@ func (t Table) Differing(other Table) (ids []uint64, ok bool) {
 	var pure []uint32
 	for i := range rest {
 		rest[i] = t[i]
-		rest[i].flip(other[i])
+		rest[i].xor(other[i])
 		if rest[i].pure() {
 			pure = append(pure, uint32(i))
 		}
@@ -127,7 +127,7 @@ func (t Table) Differing(other Table) (ids []uint64, ok bool) {
 
 		ids = append(ids, c.ids)
 		for w := (walk{id: c.ids}); int(w.index) < len(rest); w.next() {
-			rest[w.index].flip(c)
+			rest[w.index].xor(c)
 			if rest[w.index].pure() {
 				pure = append(pure, w.index)
 			}
@@ -155,7 +155,7 @@ func (e *Encoder) Upto(n int) []Cell {
 	for i := range e.walks {
 		w := &e.walks[i]
 		for c := cellOf(w.id); int(w.index) < n; w.next() {
-			cells[int(w.index)-e.cellCount].flip(c)
+			cells[int(w.index)-e.cellCount].xor(c)
 		}
 	}
 

@@ -37,7 +37,7 @@ type Desk interface {
 	Poke(ctx context.Context, name string) error
 	//grain:durable
 	Work(ctx context.Context, name string) error
-	// Pass calls Note, Poke and Work at another desk, with one more value.
+	// Pass calls Note, Poke and Work at another desk, with a grains.Value added to the context.
 	Pass(ctx context.Context, to string) error
 	Notes(ctx context.Context) (map[string]string, error)
 }

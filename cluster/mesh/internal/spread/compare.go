@@ -87,7 +87,7 @@ func (m *Machine) sendDigests(l *link, hashes []item) {
 		switch v := m.find(o.ID); {
 		// Nothing to ask for: the variable has left the scope meanwhile, or is equal.
 		case !l.State.scope.Has(o.ID) || v != nil && v.state.Hash() == o.Hash:
-		case v == nil || m.cfg.Kinds[o.ID.Kind()].Counter: // all rows, packed, are shorter than a digest
+		case v == nil || m.cfg.Kinds[o.ID.Kind()].Counter: // all replicas' counts, packed, are shorter than a digest
 			digests.add(item{ID: o.ID})
 		default:
 			digest := v.state.Digest()

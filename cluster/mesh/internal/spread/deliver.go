@@ -32,7 +32,7 @@ type outgoing struct {
 	state  wire.Object
 	chunks [][]byte // the chunks without a receipt; nil while the node only asks for a hash
 
-	ticket          uint64 // identifies the part in flight; 0 before it is sent
+	partID          uint64 // identifies the part in flight; 0 before it is sent
 	due, retryTicks uint64 // the tick at which the part is resent, and the current backoff in ticks
 	persistAt       uint64 // the tick at which the host is to store it; 0 if that is done or not needed
 }
@@ -221,7 +221,7 @@ func (m *Machine) routePart(d delivery, maxBacklog int) bool {
 }
 
 // sendParts asks the host to store the forwarded variables that have waited too long, and sends the current part of each delivery
-// that is due. A resent part keeps its ticket, so the receipt for any of its copies counts.
+// that is due. A resent part keeps its id, so the receipt for any of its copies counts.
 func (m *Machine) sendParts() {
 	for _, p := range m.pendingDeliveries() {
 		if p.persistAt != 0 && p.persistAt <= m.ticks {
@@ -232,11 +232,11 @@ func (m *Machine) sendParts() {
 			continue
 		}
 
-		if p.ticket == 0 {
-			p.ticket = m.cfg.Random() | 1
+		if p.partID == 0 {
+			p.partID = m.cfg.Random() | 1
 		}
 
-		part := delivery{ID: p.id, Ticket: p.ticket}
+		part := delivery{ID: p.id, Ticket: p.partID}
 		if p.chunks != nil {
 			part.Piece = p.chunks[0]
 		}
@@ -303,7 +303,7 @@ func (m *Machine) handleReceipt(l *link, d delivery) {
 	p := m.undelivered[d.ID]
 	switch {
 	// The receipt is for a part that is no longer in flight.
-	case p == nil || p.ticket == 0 || p.ticket != d.Ticket:
+	case p == nil || p.partID == 0 || p.partID != d.Ticket:
 		return
 	case d.Hash == p.state.Hash():
 		p.chunks = nil
@@ -318,7 +318,7 @@ func (m *Machine) handleReceipt(l *link, d delivery) {
 		}
 	}
 
-	p.ticket = 0
+	p.partID = 0
 	p.due = 0
 	p.retryTicks = 0
 

@@ -43,8 +43,8 @@
 //
 // # Replica ids
 //
-// Each incarnation writes under a new replica id. A node cannot know whether its store is an old copy, and a dot or a row used
-// twice loses data.
+// Each incarnation writes under a new replica id. A node cannot know whether its store is an old copy, and reusing a dot, or a
+// replica's count in a counter, loses data.
 //
 // # Links
 //
@@ -64,11 +64,10 @@
 //
 // # Terms
 //
-//   - A kind is a declared variable or family. It is complete on a node that holds it completely, with all keys.
-//   - A scope is a set of variables, made of regions: keys or prefixes of keys (scope.go). A node's interest is the scope that it
-//     wants for itself.
+//   - A kind is a declared variable or family. A node holds it completely if it holds all its keys.
+//   - A scope is a set of variables, made of key ranges ([Region]): single keys or prefixes of keys (scope.go). A node's interest
+//     is the scope that it wants for itself.
 //   - A novelty is the new part of a delta. A digest summarizes a state, so that another node can send what the state lacks.
-//   - A row is one replica's count in a grow-only counter.
 //   - A record is one message on a link's ordered channel (message.go). Frames carry the records.
 //   - A node that holds fewer kinds completely than the root adds a penalty, in hops, to the paths through it
 //     (spanning.Net.Toll). Its load is the number of its children.

@@ -39,7 +39,7 @@ type Config struct {
 	// Fits returns an error if this build would misread data with a neighbour's schema of a kind.
 	Fits func(kind string, schema []byte) error
 	// Entries, which may be nil, returns how many entries a delta counts as in the statistics. A counter's delta counts as its
-	// number of rows.
+	// number of per-replica counts.
 	Entries func(kind string, delta []byte) int
 
 	// These switch a mechanism off, so that tests can show that it is needed.
@@ -89,7 +89,7 @@ type neighbour struct {
 	common            Scope            // the kinds that both builds read in the same way
 	warnings          map[string]error // by kind
 
-	sentKindCount, kindCount int    // the number of complete kinds that this node has announced, and the peer's number
+	sentKindCount, kindCount int    // how many kinds are held completely: this node's announced number, and the peer's
 	sentLoad, load           uint64 // the load that this node has announced, and the peer's load
 
 	splitTicks                 int   // for how many ticks the two ends have reported different roots

@@ -21,7 +21,7 @@ const (
 	recordEcho                                           // Number: a barrier; Left: how many more times the echo is to be returned
 	recordPart                                           // a delivery, on its way to a node that wants the variable
 	recordReceipt                                        // a delivery, on its way back
-	recordLoad                                           // Number: the number of the sender's children, if it holds less than the root
+	recordLoad                                           // Number: the number of the sender's children, if it holds fewer kinds than the root
 )
 
 //pb:options append=*append decode=decodeMessage
@@ -36,14 +36,14 @@ type message struct {
 type item struct {
 	ID     wire.ID `pb:"1=Kind 2=Key"`
 	Data   []byte  `pb:"3"`
-	Packed []byte  `pb:"4"` // in place of Data: the rows of a counter, by the link's spanning.Packer
+	Packed []byte  `pb:"4"` // in place of Data: the per-replica counts of a counter, encoded by the link's spanning.Packer
 	Hash   uint64  `pb:"5,fixed"`
 }
 
 //pb:options append=*append decode=decodeDelivery
 type delivery struct {
 	ID     wire.ID  `pb:"1=Kind 2=Key"`
-	Ticket uint64   `pb:"3,fixed"` // random, so that an old receipt cannot confirm a later part
+	Ticket uint64   `pb:"3,fixed"` // the part's id; random, so that an old receipt cannot confirm a later part
 	Path   []uint64 `pb:"4"`       // the nodes that the part has passed, and the receipt has still to pass
 	Piece  []byte   `pb:"5"`       // a chunk of the state; the first part has none
 	Hash   uint64   `pb:"6,fixed"` // in a receipt: the hash of the receiver's state

@@ -20,8 +20,8 @@ const (
 	// that has only lost a node is repaired sooner.
 	maxSplitTicks = 8
 
-	// The node with the smallest name (spanning.Net.Name) becomes the root. The low idBits bits of a name are the node's id. The
-	// bits above are smaller the more kinds the node holds completely.
+	// The node with the smallest election rank (spanning.Net.Name) becomes the root. The low idBits bits of a rank are the node's
+	// id. The bits above are smaller the more kinds the node holds completely.
 	idBits       = 48
 	maxKindCount = math.MaxUint16 - 1
 	// The range of the hops that are added to a path through a node that holds fewer kinds than the root.
@@ -47,8 +47,8 @@ func (m *Machine) Width() (kinds int, neighbourHasFewer bool) {
 	return m.kindCount, slices.ContainsFunc(m.net.Links(), func(l *link) bool { return l.State.agreed && l.State.kindCount < m.kindCount })
 }
 
-// kindCountOf returns the number of complete kinds that is encoded in a node's name.
-func kindCountOf(name machine.NodeID) uint64 { return math.MaxUint16 - uint64(name>>idBits) }
+// kindCountOf returns how many kinds a node holds completely, as encoded in its election rank.
+func kindCountOf(rank machine.NodeID) uint64 { return math.MaxUint16 - uint64(rank>>idBits) }
 
 // pathPenalty returns how many hops this node adds to the paths through it. The fewer kinds it holds compared with the root, the
 // greater the penalty.
@@ -129,12 +129,12 @@ func (m *Machine) wantedOnThisSide(l *link, used []*link) Scope {
 }
 
 // rescope recomputes a link's scope, and compares the part that is new. It must be called after each change of sentInterest or
-// peerInterest, because a region that was outside the scope even for a moment may have missed deltas.
+// peerInterest, because a key range that was outside the scope even for a moment may have missed deltas.
 func (m *Machine) rescope(l *link) {
 	oldScope := l.State.scope
 	l.State.scope = l.State.sentInterest.intersect(l.State.peerInterest)
-	if newRegions := l.State.scope.notCoveredBy(oldScope); len(newRegions) > 0 && !m.cfg.noComparing.On() {
-		m.compare(l, newRegions)
+	if newRanges := l.State.scope.notCoveredBy(oldScope); len(newRanges) > 0 && !m.cfg.noComparing.On() {
+		m.compare(l, newRanges)
 	}
 }
 

@@ -8,7 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Region selects the variables of a kind whose keys begin with Key. If Exact is set, it selects only the variable with that key.
+// Region is a key range. It selects the variables of a kind whose keys begin with Key. If Exact is set, it selects only the
+// variable with that key.
 type Region struct {
 	Kind  string `pb:"1"`
 	Key   string `pb:"2"`
@@ -19,7 +20,7 @@ func (r Region) covers(o Region) bool {
 	return r == o || !r.Exact && r.Kind == o.Kind && strings.HasPrefix(o.Key, r.Key)
 }
 
-// compare orders regions so that each comes directly before all regions that it covers.
+// compare orders key ranges so that each comes directly before all ranges that it covers.
 func (r Region) compare(o Region) int {
 	order := cmp.Or(strings.Compare(r.Kind, o.Kind), strings.Compare(r.Key, o.Key))
 	switch {
@@ -32,10 +33,10 @@ func (r Region) compare(o Region) int {
 	return -1
 }
 
-// Scope is a set of variables: sorted regions of which none covers another. It is never changed in place.
+// Scope is a set of variables: sorted key ranges of which none covers another. It is never changed in place.
 type Scope []Region
 
-// Union returns the scope that covers all the given regions.
+// Union returns the scope that covers all the given key ranges.
 func Union(lists ...[]Region) (s Scope) {
 	all := slices.Concat(lists...)
 	slices.SortFunc(all, Region.compare)
@@ -49,7 +50,7 @@ func Union(lists ...[]Region) (s Scope) {
 	return s
 }
 
-// Covers reports whether all of a region is in the scope.
+// Covers reports whether all of a key range is in the scope.
 func (s Scope) Covers(r Region) bool {
 	i, found := slices.BinarySearchFunc(s, r, Region.compare)
 	return found || i > 0 && s[i-1].covers(r)
@@ -58,12 +59,12 @@ func (s Scope) Covers(r Region) bool {
 // Has reports whether a variable is in the scope.
 func (s Scope) Has(id wire.ID) bool { return s.Covers(Region{id.Kind(), id.Key(), true}) }
 
-// notCoveredBy returns the regions of s that o does not cover completely.
+// notCoveredBy returns the key ranges of s that o does not cover completely.
 func (s Scope) notCoveredBy(o Scope) Scope { return slices.DeleteFunc(slices.Clone(s), o.Covers) }
 
 func (s Scope) coveredBy(o Scope) Scope {
 	return slices.DeleteFunc(slices.Clone(s), func(r Region) bool { return !o.Covers(r) })
 }
 
-// intersect returns the intersection of s and o. It relies on two regions being disjoint unless one covers the other.
+// intersect returns the intersection of s and o. It relies on two key ranges being disjoint unless one covers the other.
 func (s Scope) intersect(o Scope) Scope { return Union(s.coveredBy(o), o.coveredBy(s)) }

@@ -165,7 +165,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 	})
 }
 
-// effect turns an operation into a delta. It refuses an amount that the node's row of a counter cannot hold.
+// effect turns an operation into a delta. It refuses an amount that the node's count in a counter cannot hold.
 func (v *variable) effect(l wire.Lattice, op []byte) (delta, actorState []byte, err error) {
 	if exact, ok := l.(wire.ExactLattice); ok {
 		return exact.EffectExactly(v.actor, v.actorState, op, nil, nil)
@@ -273,7 +273,7 @@ func (m *Machine) sendNovelties() {
 		}
 
 		if kind := m.cfg.Kinds[v.id.Kind()]; kind.Counter {
-			v.sendRows(recipients)
+			v.sendCounts(recipients)
 		} else {
 			m.sendDeltas(v, recipients, kind.Lattice)
 		}
@@ -288,8 +288,8 @@ func (m *Machine) sendNovelties() {
 	m.changed = nil
 }
 
-// sendRows sends the novelties of a counter as packed rows. No neighbour gets the rows that came from it.
-func (v *variable) sendRows(batches []*batch) {
+// sendCounts sends the novelties of a counter as packed per-replica counts. No neighbour gets the counts that came from it.
+func (v *variable) sendCounts(batches []*batch) {
 	var lists [][]spanning.Row
 	for _, n := range v.novelties {
 		if slices.ContainsFunc(batches, func(b *batch) bool { return b.link.Peer != n.from }) {
@@ -298,16 +298,16 @@ func (v *variable) sendRows(batches []*batch) {
 	}
 
 	merged := spanning.Merge(lists)
-	rows := make([]spanning.Row, 0, len(merged))
+	replicaCounts := make([]spanning.Row, 0, len(merged))
 	for _, b := range batches {
-		rows = rows[:0]
+		replicaCounts = replicaCounts[:0]
 		for _, r := range merged {
 			if r.From != b.link.Peer {
-				rows = append(rows, r)
+				replicaCounts = append(replicaCounts, r)
 			}
 		}
 
-		b.addDelta(item{ID: v.id, Packed: b.link.State.packer.Pack(nil, rows)}, len(rows))
+		b.addDelta(item{ID: v.id, Packed: b.link.State.packer.Pack(nil, replicaCounts)}, len(replicaCounts))
 	}
 }
 
