@@ -81,6 +81,8 @@ type raftLog struct {
 	// entry, and to apply it. raft.LogCache is not used, because it hides the types of errors.
 	recent [4]atomic.Pointer[raft.Log]
 
+	inUse sync.RWMutex // see whileOpen
+
 	mu          sync.Mutex
 	failErr     error
 	onFailure   func(error)   // nil until raft runs; until then, callers get the error
@@ -226,6 +228,21 @@ func (l *raftLog) setFailureHandler(handler func(error)) {
 	}
 }
 
+// FirstIndex implements raft.LogStore.
+func (l *raftLog) FirstIndex() (uint64, error) { return l.readIndex(l.WAL.FirstIndex) }
+
+// LastIndex implements raft.LogStore.
+func (l *raftLog) LastIndex() (uint64, error) { return l.readIndex(l.WAL.LastIndex) }
+
+func (l *raftLog) readIndex(read func() (uint64, error)) (index uint64, err error) {
+	err = l.whileOpen(func() error {
+		index, err = read()
+		return err
+	})
+
+	return index, err
+}
+
 // GetLog implements raft.LogStore.
 func (l *raftLog) GetLog(index uint64, entry *raft.Log) error {
 	if first, err := l.FirstIndex(); err == nil && index < first {
@@ -237,9 +254,10 @@ func (l *raftLog) GetLog(index uint64, entry *raft.Log) error {
 		return nil
 	}
 
-	err := l.WAL.GetLog(index, entry)
+	read := func() error { return l.WAL.GetLog(index, entry) }
+	err := l.whileOpen(read)
 	if errors.Is(err, fs.ErrClosed) { // raft-wal has dropped the file meanwhile
-		err = l.WAL.GetLog(index, entry)
+		err = l.whileOpen(read)
 	}
 
 	if err == nil || errors.Is(err, wal.ErrNotFound) || errors.Is(err, wal.ErrClosed) {
@@ -287,7 +305,7 @@ func (l *raftLog) write(write func() error) error {
 		return err
 	}
 
-	err := write()
+	err := l.whileOpen(write)
 	if err == nil || errors.Is(err, wal.ErrClosed) {
 		return err
 	}
@@ -309,7 +327,21 @@ func (l *raftLog) SetUint64(key []byte, value uint64) error {
 	return l.Set(key, byteOrder.AppendUint64(nil, value))
 }
 
+// whileOpen runs a call of raft-wal, and makes Close wait for it. Once Close has been called, it returns wal.ErrClosed instead.
+// Raft-wal panics if it is closed during a call, and not all callers have ended by then: an erasure may still purge the log.
+func (l *raftLog) whileOpen(call func() error) error {
+	if !l.inUse.TryRLock() {
+		return wal.ErrClosed
+	}
+	defer l.inUse.RUnlock()
+
+	return call()
+}
+
 // Close implements io.Closer.
 func (l *raftLog) Close() error {
+	l.inUse.Lock()
+	defer l.inUse.Unlock()
+
 	return errors.Join(l.WAL.Close(), l.files.synced.Close())
 }
