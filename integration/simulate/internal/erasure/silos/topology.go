@@ -120,7 +120,11 @@ func (w *world) changeTopology() {
 		return
 	}
 
-	if len(w.initialRegionNames()) > 1 {
+	switch initial := len(w.initialRegionNames()); {
+	case initial == 1:
+	case initial < len(names) && !w.addsRegion():
+		w.awaitLinksOfSome()
+	default:
 		w.awaitLinks()
 	}
 
@@ -182,23 +186,39 @@ func (w *world) restore(old *region) {
 // sharingPause is longer than the leader of a ledger waits before it shares its principals.
 const sharingPause = 1200 * time.Millisecond
 
-// awaitLinks waits until the regions that run have each other's principals. A region reports no warning before it begins to
-// share those, so the status must be good twice.
-func (w *world) awaitLinks() {
-	w.eventually("recovery", func(ctx context.Context) error {
-		for range 2 {
-			time.Sleep(sharingPause)
+// awaitLinks waits until the regions that run have each other's principals.
+func (w *world) awaitLinks() { w.eventually("recovery", w.confirmLinks) }
 
-			err := w.checkLinks(ctx)
-			if err != nil {
-				return err
-			}
+// awaitLinksOfSome is awaitLinks for a time when the regions have the address of one that has not started. It gives up some time
+// after the faults. The deletion of an account waits for that region, and its retries may keep overflowing a short log.
+func (w *world) awaitLinksOfSome() {
+	giveUpAt := time.Now().Add(2 * faultTime)
+
+	w.eventually("recovery", func(ctx context.Context) error {
+		if time.Now().After(giveUpAt) {
+			return nil
 		}
-		return nil
+		return w.confirmLinks(ctx)
 	})
+}
+
+// confirmLinks records that the regions have each other's principals, or returns an error. A region reports no warning before it
+// begins to share those, so the status must be good twice.
+func (w *world) confirmLinks(ctx context.Context) error {
+	for range 2 {
+		time.Sleep(sharingPause)
+
+		err := w.checkLinks(ctx)
+		if err != nil {
+			w.Note("the links do not work yet: %v", err)
+			return err
+		}
+	}
 
 	w.Note("the links work")
 	w.sharedAt.CompareAndSwap(never, w.Tick())
+
+	return nil
 }
 
 // checkLinks returns an error unless the regions that run have all writes of each other, and have shared their principals.
