@@ -25,8 +25,8 @@ type Accounts struct {
 	Every time.Duration
 }
 
-// plan validates the settings against the kinds of a silo, and returns the settings with the full names of their kinds.
-func (a Accounts) plan(kinds map[string]wire.Kind) (p deletions.Plan, _ error) {
+// resolve validates the settings against the kinds of a silo, and returns the settings with the full names of their kinds.
+func (a Accounts) resolve(kinds map[string]wire.Kind) (p deletions.Plan, _ error) {
 	switch {
 	case a.Every < 0:
 		return p, &ConfigError{"Accounts.Every", "is negative. Leave it out for the default"}

@@ -27,7 +27,7 @@ func (s *server) drain() {
 
 	r := s.run
 	// First hand over the variables that are stored here, but that this build does not declare.
-	r.disks.Try(func() { r.offers.OfferUntilDone(s.life) })
+	r.disks.Try(func() { r.undeclared.OfferUntilDone(s.life) })
 	_ = r.leave(ctx) // Stop makes another attempt, and returns its error
 	r.disks.Try(func() { r.awaitVoteRemoval(s.life) })
 	if s.life.Err() != nil || r.disks.Stall() != nil {

@@ -179,7 +179,7 @@ func TestStopDoesNotWaitForADrainThatHasStalled(t *testing.T) {
 	c.DiskTimeout = time.Second
 	s, err := startServer(t.Context(), c)
 	require.NoError(t, err)
-	offers := inside[sync.Mutex](s.run.offers, "mu")
+	offers := inside[sync.Mutex](s.run.undeclared, "mu")
 	offers.Lock()
 	defer offers.Unlock()
 

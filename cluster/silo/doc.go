@@ -116,14 +116,14 @@
 // ledgers.
 //
 // While variables are placed by zones, store.json shows format 6, so that earlier releases refuse the directory. Recording the
-// format in the membership would not be enough, because it would have no effect while one silo names no zone. The marker in
-// store.json is removed when the silo has caught up without zones, unless the cluster has reached format 6 by then.
+// format in the membership would not be enough, because it would have no effect while one silo names no zone. The format in
+// store.json is reset when the silo has caught up without zones, unless the cluster has reached format 6 by then.
 //
 // # Several ledgers
 //
 // Grains are sharded by slot: a grain is in the ledger 1 + slot mod Config.Ledgers. Ledger 0 is on all silos. It stores
 // the changes that transactions and devices make to variables, dead letters, idempotency keys, the delivery progress of
-// ticks and events, placements, and the numbers of clients. States at another provider are in no ledger.
+// ticks and events, placements, and the numbers assigned to clients. States at another provider are in no ledger.
 //
 // Grains that are co-located by //grain:group normally run on one silo. They may run on different silos if their kinds
 // are hosted by different sets of silos: because of a placement label, or during an upgrade in which only some silos
@@ -155,8 +155,8 @@
 //   - Every silo reads the reminder indexes of all leaders, including the rows of other silos. After a change of the
 //     membership, or when a ledger becomes available again, it reads a row for every recurring reminder. A million reminders take
 //     about 4,000 requests from each silo to each ledger, and ticks may be late meanwhile. A silo also asks each ledger about
-//     each kind when it fetches one-time ticks or durable calls. While calls wait on disk, it reads all their rows to count its
-//     own calls.
+//     each kind when it fetches one-shot reminders or durable calls. While calls wait on disk, it reads all their rows to count
+//     its own calls.
 //   - A backfill, the background migration of stored values, fetches all values of the grains.State or journal that it migrates
 //     from the leaders, and repeats that from time to time until the migration is removed. If the kind is placed local or
 //     least-loaded, every silo fetches all of them.
@@ -235,8 +235,8 @@ package silo
 //	builds      reports which variables and fields all members know; lattices applies operations on variables for ledger 0
 //	stores      the on-disk databases that hold the ledgers' states. These are not the stores that the Terms define
 //	membership  joins, renews the lease, and leaves
-//	variables   the replicas of variables; the field offers passes on the variables that are stored here, but that the build
-//	            does not declare
+//	variables   the replicas of variables; the field undeclared passes on the variables that are stored here, but that the
+//	            build does not declare
 //	ledgers     the Raft logs; maintainer does their background work
 //	hosts       the engines: grains, transactions, dataflow, streams, reminders and files
 //	history     tells clients and devices whether the cluster has lost data that they have seen

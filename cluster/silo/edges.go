@@ -27,9 +27,10 @@ type EdgeConfig = gateway.Config
 //
 // The authenticate function returns the principal of a request, from its cookie, its certificate or its token. Config.Authorize
 // and Config.AuthorizeRead see that principal. A client's token is in the header "Authorization: Bearer …". An error refuses the
-// session, and its text goes to the client. It is called again every five minutes, with the same request and the client's current
-// token; an error or another principal then ends the session. If authenticate is nil, every session is refused. [Silo.Revoke]
-// makes the silo call it at once. The request's context does not have the values that a router's middleware has put there.
+// session, and its text goes to the client. The function is called again every five minutes, with the same request and the
+// client's current token; an error or another principal then ends the session. [Silo.Revoke] makes the silo call it at once. If
+// authenticate is nil, every session is refused. The request's context does not have the values that a router's middleware has
+// put there.
 //
 // A device whose login is refused loses its peer ticket, the secret with which it authenticates to the principal's other devices.
 // If the authenticate function cannot determine whether a login is valid, have its error wrap grains.ErrNotExecuted. The session
@@ -88,7 +89,7 @@ func (s *server) edgeHost() *gateway.Host {
 //	Rate         int   // its requests and pushes per second. Default: no limit, but a busy silo slows it down
 //	Readers      int   // its observers, its watches of variables, its ranges, and the views that it follows. Share: 1,024
 //	Held         int   // the variables that its devices hold. Share: 65,536
-//	Entries      int   // how often per minute it gets a number for its ids, or asks for an outcome. Share: 12,000
+//	Entries      int   // its requests per minute for a prefix of call and transaction ids, or for their outcomes. Share: 12,000
 //	Devices      int   // its devices that the ledger remembers, in the whole cluster. Share: 1,024
 //	Stored       int   // the bytes that the ledger keeps for those devices, and for its idempotency keys. Share: 32 MiB
 //	Written      int64 // the bytes of its changes to variables and of its events per day. Share: 256 MiB

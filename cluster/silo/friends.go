@@ -11,13 +11,13 @@ import (
 //	GrantTime time.Duration
 //	Grant     func(ctx context.Context, s Sharing) (write bool, err error)
 //
-// GrantTime is how long after its last contact with a silo a device can meet friends. A principal that has lost a right can use
-// it that long among devices that are offline. Default 7 days, and 30 at most.
+// GrantTime is how long after its last contact with a silo a device can sync with friends. A principal that has lost a right can
+// use it that long among devices that are offline. Default 7 days, and 30 at most.
 //
 // Grant is called when a device wants to share something that it may read. An error refuses the request. Unless write is true,
-// friends accept no changes from that principal. Grant has five seconds, reads variables at grains.HookOf, and may be called
-// twice. Default: a variable is granted as rules and hooks allow, and a range is refused. A grant for a range covers all its
-// keys, even keys that rules would hide.
+// friends accept no changes from that principal. Grant has five seconds, reads variables through grains.HookOf, and may be
+// called twice. Default: a variable is granted as rules and hooks allow, and a range is refused. A grant for a range covers all
+// its keys, even keys that rules would hide.
 type Friends = gateway.Friends
 
 // Sharing is the request that Friends.Grant decides on.

@@ -129,7 +129,7 @@ func (s *run) handOverUndeclared(ctx context.Context) {
 	ctx, cancel := withHalfTimeLeft(ctx, handoverTimeout)
 	defer cancel()
 
-	if err := s.offers.HandOver(ctx); err != nil {
+	if err := s.undeclared.HandOver(ctx); err != nil {
 		s.self.Log.Warn("undeclared variables were not handed over: keep this silo's directory if a later build may declare them again", "error", err)
 	}
 }

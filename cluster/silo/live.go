@@ -24,7 +24,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves /live/. Package live implements the page, and queries the cluster through liveCluster. The statistics of each
+// This file serves /live/. Package live implements the page, and queries the cluster through dashboardCluster. The statistics of each
 // silo come from package reports.
 
 // Live configures who may see the dashboard, the web page that the silo's [Monitor] serves at /live/. The page shows the whole
@@ -145,23 +145,23 @@ func (c Config) checkLive() error {
 	return c.Live.Staff.check()
 }
 
-// liveState is the state that a silo keeps for dashboards: for its own, and for those of other silos.
-type liveState struct {
+// dashboardState is the state that a silo keeps for dashboards: for its own, and for those of other silos.
+type dashboardState struct {
 	pageOnce sync.Once
 	page     http.Handler
 	stats    reports.LiveState
 	searches dashboard.Searches
 }
 
-// serveLive is the handler of /live/.
-func (m *Monitor) serveLive(w http.ResponseWriter, r *http.Request) {
+// serveDashboard is the handler of /live/.
+func (m *Monitor) serveDashboard(w http.ResponseWriter, r *http.Request) {
 	s := serverAt(m)
 	if s == nil {
 		probeHandler(m.unready).ServeHTTP(w, r)
 		return
 	}
 
-	shared := &s.lifeStatus.liveState
+	shared := &s.lifeStatus.dashboardState
 	shared.pageOnce.Do(func() { shared.page = s.dashboardHandler(m) })
 	shared.page.ServeHTTP(w, r)
 }
@@ -191,12 +191,12 @@ func (s *server) dashboardHandler(m *Monitor) http.Handler {
 	}
 	users := dashboard.Users{Who: identify, ReadOnly: "This page is read-only. Set Config.Live.Changes or LIVE_CHANGES to allow this"}
 
-	cluster := liveCluster{silo: s, monitor: m, showsKeys: c.Live.Keys}
+	cluster := dashboardCluster{silo: s, monitor: m, showsKeys: c.Live.Keys}
 	return cluster.page(guard, live.NewWatcher(s.life, cluster), c.Live, users)
 }
 
 // page creates a handler of the dashboard. Of settings, it uses only the fields that control what the page shows and may change.
-func (w liveCluster) page(guard live.Guard, watcher *live.Watcher, settings Live, users dashboard.Users) http.Handler {
+func (w dashboardCluster) page(guard live.Guard, watcher *live.Watcher, settings Live, users dashboard.Users) http.Handler {
 	var values live.Values
 	if settings.Values {
 		values = operations.Values(w.admin)
@@ -205,7 +205,7 @@ func (w liveCluster) page(guard live.Guard, watcher *live.Watcher, settings Live
 	s := w.silo
 	return live.Dashboard(guard, watcher.Look, values, dashboard.New(dashboard.Config{
 		Keys: settings.Keys, Values: settings.Values, Requests: settings.Requests, Changes: settings.Changes,
-		Life: s.life, Log: s.log, Admin: w.admin, Searches: &s.lifeStatus.liveState.searches,
+		Life: s.life, Log: s.log, Admin: w.admin, Searches: &s.lifeStatus.dashboardState.searches,
 		Kinds: s.kinds, Engine: &s.entryPoint, Calls: api.NewAdministrator(s.config.Grains, &s.entryPoint, s.config.MaxMessage), Users: users,
 	}))
 }
@@ -239,15 +239,15 @@ func (s *server) administratorVerifier() func([]*x509.Certificate) (string, erro
 	}
 }
 
-// liveCluster gives a silo's dashboard access to the cluster.
-type liveCluster struct {
+// dashboardCluster gives a silo's dashboard access to the cluster.
+type dashboardCluster struct {
 	silo      *server
 	monitor   *Monitor
 	showsKeys bool // as in Live.Keys
 }
 
 // run returns the silo's current incarnation, or an error that explains why there is none.
-func (w liveCluster) run() (*run, error) {
+func (w dashboardCluster) run() (*run, error) {
 	if err := w.monitor.unhealthy(); err != nil {
 		return nil, err
 	}
@@ -258,7 +258,7 @@ func (w liveCluster) run() (*run, error) {
 	return nil, cmp.Or(w.monitor.unready(), errors.New("the silo is joining"))
 }
 
-func (w liveCluster) admin() (*operations.Admin, error) {
+func (w dashboardCluster) admin() (*operations.Admin, error) {
 	s, err := w.run()
 	if err != nil {
 		return nil, err
@@ -267,7 +267,7 @@ func (w liveCluster) admin() (*operations.Admin, error) {
 }
 
 // Members implements live.Cluster.
-func (w liveCluster) Members() (all []live.Member, err error) {
+func (w dashboardCluster) Members() (all []live.Member, err error) {
 	s, err := w.run()
 	if err != nil {
 		return nil, err
@@ -308,7 +308,7 @@ func (w liveCluster) Members() (all []live.Member, err error) {
 
 // Ask implements live.Cluster. It fetches the statistics of the silo id. If via is not empty, that silo asks on behalf of this
 // one.
-func (w liveCluster) Ask(ctx context.Context, id, via string) (*live.Figures, error) {
+func (w dashboardCluster) Ask(ctx context.Context, id, via string) (*live.Figures, error) {
 	s, err := w.run()
 	if err != nil {
 		return nil, err

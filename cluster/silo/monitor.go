@@ -51,9 +51,9 @@ func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		m.mux.Handle("GET /healthz", probeHandler(m.unhealthy))
 		m.mux.Handle("GET /readyz", probeHandler(m.unready))
 		m.mux.Handle("GET /metrics", metricsHandler(m))
-		m.mux.HandleFunc("GET /live", m.serveLive)
-		m.mux.HandleFunc("GET /live/", m.serveLive)
-		m.mux.HandleFunc("POST /live/api/", m.serveLive)
+		m.mux.HandleFunc("GET /live", m.serveDashboard)
+		m.mux.HandleFunc("GET /live/", m.serveDashboard)
+		m.mux.HandleFunc("POST /live/api/", m.serveDashboard)
 	})
 
 	m.mux.ServeHTTP(w, r)
@@ -130,7 +130,7 @@ type lifeStatus struct {
 	awaited atomic.Pointer[string] // what the startup of an incarnation is waiting for
 	failure atomic.Pointer[error]  // the first error that ended the silo
 
-	liveState liveState
+	dashboardState dashboardState
 }
 
 // recordEnd records why the silo ends. Only the first error is kept.

@@ -61,7 +61,7 @@ type run struct {
 	membership *membership.Membership
 	builds     *versions.Builds
 	variables  *variablehost.Host
-	offers     *undeclared.Offers
+	undeclared *undeclared.Offers
 	admission  atomic.Pointer[bootstrap.Admission] // atomic, because requests from other silos may arrive before it is set
 	ledgers    *ledgers.Set
 

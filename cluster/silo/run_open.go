@@ -154,10 +154,10 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 	}
 
 	s.self.Node.Handle(link.ServiceAdmit, bootstrap.Admitting(s.admission.Load))
-	orders := operations.NewOrders(operations.OrdersConfig{
+	commands := operations.NewOrders(operations.OrdersConfig{
 		Self: s.self, Joiner: s.joiner, Administrators: s.config.administrators(), Admin: s.admin.Load,
 	})
-	s.self.Node.Handle(link.ServiceAdmin, orders.Serve)
+	s.self.Node.Handle(link.ServiceAdmin, commands.Serve)
 
 	if s.config.Expect > 0 {
 		s.joiner.Announce() // the other silos wait for this announcement
@@ -243,7 +243,7 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 
 	s.life.Opened(func(context.Context) error { return s.variables.Close() })
 
-	s.offers = undeclared.New(undeclared.Config{
+	s.undeclared = undeclared.New(undeclared.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Ledger: ledger, Variables: s.variables,
 	})
 	ledger.WatchWrites(s.checker.NoteWrites)
@@ -357,8 +357,8 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 		return err
 	}
 
-	machine := ledgers.NewFSM(ledgers.FSMConfig{
-		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.checker.ByLedger(ledger) }, Restored: s.offers.KeepOwed,
+	fsm := ledgers.NewFSM(ledgers.FSMConfig{
+		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.checker.ByLedger(ledger) }, Restored: s.undeclared.KeepOwed,
 		Stores: s.stores, Own: s.self.Store, Eras: restoreEpochs,
 	})
 
@@ -366,7 +366,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	ledgerConfig := config
 	ledgerConfig.ClusterID = id
 	ledgerConfig.Identity = ledgerIdentity
-	ledgerConfig.FSM = machine
+	ledgerConfig.FSM = fsm
 	ledgerConfig.Form = commit.Form
 	ledgerConfig.Dir = s.config.dataDir().Below(ledgers.LedgerPart)
 	ledgerConfig.Store = s.config.Memory.log
@@ -385,7 +385,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 		return err
 	}
 
-	s.life.Opened(func(ctx context.Context) error { return s.closeLedger(ctx, group, machine.Checkpoints()) })
+	s.life.Opened(func(ctx context.Context) error { return s.closeLedger(ctx, group, fsm.Checkpoints()) })
 	s.membership.CountFormat(group)
 	s.admission.Store(bootstrap.NewAdmission(bootstrap.AdmissionConfig{
 		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, MembershipLog: membershipLog, LedgerLog: group,
@@ -394,7 +394,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 
 	s.ledgers, err = ledgers.Open(ctx, ledgers.Config{
 		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: ledgerLayoutOf(s.self.Store), MembershipLog: membershipLog, LedgerLog: group,
-		Ledger: ledger, FSM: machine, Stores: s.stores, Eras: restoreEpochs, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
+		Ledger: ledger, FSM: fsm, Stores: s.stores, Eras: restoreEpochs, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
 	}, initialMembers, seeds)
 
 	return err

@@ -62,7 +62,7 @@ func (s *run) startEngines(context.Context) (err error) {
 		Secret: s.config.Secret, TLS: s.config.TLS,
 	}
 
-	attractor := attract.New(attract.Config{
+	placement := attract.New(attract.Config{
 		Self: s.self, Life: s.life, Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, LedgerLog: s.ledgers.LedgerLog,
 		Ledgers: s.ledgers.Layout, Kinds: s.silo.kinds, MaxMessage: s.config.MaxMessage, Simulated: s.config.Network != nil,
 		Intercepts: len(s.config.Incoming) > 0,
@@ -72,7 +72,7 @@ func (s *run) startEngines(context.Context) (err error) {
 		Limit: s.config.MaxMessage + link.Overhead/2, IdleAfter: s.config.IdleAfter, ReaderPause: s.config.ReaderPause,
 		MaxKey: s.config.MaxKey, MemoryLimit: s.config.MemoryLimit, Queue: s.config.Queue, Calls: s.config.Calls, CallBytes: s.config.CallBytes,
 		Incoming: s.config.Incoming, Outgoing: s.config.Outgoing, CountSlots: s.config.BalanceEvery > 0, ActivationTimeout: s.config.ActivationTimeout,
-		Meter: attractor.Meter,
+		Meter: placement.Meter,
 	}
 
 	s.hosts, err = hosts.Open(hosts.Config{
@@ -80,14 +80,14 @@ func (s *run) startEngines(context.Context) (err error) {
 		Ledgers: s.ledgers, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: newConfigError, Streams: events, Limits: limits,
 		Copies: s.silo.copies, Lag: s.config.Network.lagOf(s.self.Addr, s.self.Addr), MaxMessage: s.config.MaxMessage,
 		PeerCalls: s.config.PeerCalls, States: s.config.States, Revoker: s.silo, Region: (*regions.Settings)(s.config.Region),
-		Accounts: accountDeleter{s.silo}, Placement: attractor,
+		Accounts: accountDeleter{s.silo}, Placement: placement,
 	})
 	if err != nil {
 		return err
 	}
 
 	s.hostFiles()
-	attractor.Start(s.hosts.Grains)
+	placement.Start(s.hosts.Grains)
 
 	s.maintainer = ledgers.NewKeeper(ledgers.KeeperConfig{
 		Self: s.self, Life: s.life, Health: s.health, Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables,
@@ -143,7 +143,7 @@ func (s *run) startEngines(context.Context) (err error) {
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.checker,
 		Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables, Administrators: s.config.administrators(), Hosts: s.hosts,
 		Record: s.record, Edges: s.edges, Simulated: s.config.Network != nil, Ahead: s.config.Network.clockSkewFunc(),
-		LiveState: &s.silo.lifeStatus.liveState.stats, CallRate: balancer.Rate, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
+		LiveState: &s.silo.lifeStatus.dashboardState.stats, CallRate: balancer.Rate, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
 		HandedOver: s.rights.HasHandedOver, Stranded: s.rights.IsStranded,
 	})
 
@@ -173,7 +173,7 @@ func (s *run) registerHandlers() {
 	s.self.Node.HandleNotify(link.ServiceRun, s.self.Advanced)
 	s.self.Node.HandleNotify(link.ServiceStalled, s.reporter.HeardOfStall)
 	s.self.HandleForSilos(link.ServiceUptime, s.history.ServeUptime)
-	s.self.HandleForSilos(link.ServiceUndeclared, s.offers.Serve)
+	s.self.HandleForSilos(link.ServiceUndeclared, s.undeclared.Serve)
 	s.self.HandleForSilos(link.ServiceRevoke, s.edges.ServeRevoke)
 	s.self.HandleForSilos(link.ServicePages, s.hosts.Pages.Serve)
 	server := requests.New(requests.Config{
@@ -289,7 +289,7 @@ func (s *run) serve(ctx context.Context) error {
 	}
 
 	s.life.Go(s.history.AskUptime)
-	s.life.Go(s.offers.Spread)
+	s.life.Go(s.undeclared.Spread)
 	s.life.Go(s.hosts.FinishDeletions)
 	s.life.Go(s.admin.Load().FollowErasures)
 	s.life.Go(s.admin.Load().ShareLogins)

@@ -94,7 +94,7 @@ type server struct {
 // Errors: *ConfigError; *WrongBuild, if this build would misread what the cluster has stored; *actor.PortInUse;
 // *NotResolved, if Join did not yield all silos; *consensus.NotFounded and
 // *consensus.NotJoined, which name the silos that did not answer; *consensus.ForeignStore, *consensus.WrongList and
-// *consensus.StoreRemoved, for a directory or a list that does not belong to the cluster, or no longer does;
+// *consensus.StoreRemoved, for a directory or a list of silos that does not belong to the cluster, or no longer does;
 // *actor.Foreign, if another silo has another Secret or TLS; *consensus.InUse for a directory that another process
 // uses; *consensus.OldCopy for a copy of a directory that has been used since; *consensus.Damaged for a directory
 // with damaged files; and *consensus.DiskFailed, if the disk is full or does not answer.
@@ -148,7 +148,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 		return nil, err
 	}
 
-	accounts, err := c.Accounts.plan(kinds)
+	accounts, err := c.Accounts.resolve(kinds)
 	if err != nil {
 		return nil, err
 	}

@@ -95,7 +95,7 @@ func (s *Silo) StaffHandler(login StaffLogin) http.Handler {
 
 	monitor := &Monitor{}
 	monitor.attach(s)
-	cluster := liveCluster{silo: srv, monitor: monitor, showsKeys: true}
+	cluster := dashboardCluster{silo: srv, monitor: monitor, showsKeys: true}
 	watcher := live.NewWatcher(srv.life, cluster)
 	pageWith := func(changes bool) http.Handler {
 		pageSettings := Live{Keys: true, Values: true, Requests: settings.Requests, Changes: changes}

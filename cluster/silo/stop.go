@@ -52,7 +52,7 @@ func (s *run) handOverAll(ctx context.Context) error {
 		return nil // the variables must not be frozen yet
 	}
 
-	left := s.membership.HasLeft() // read before Finish, during which the last silo may leave with no other silo to hand over to
+	left := s.membership.HasLeft() // read before hosts.Finish, during which the last silo may leave with no other silo to hand over to
 	if !left && !s.membership.SomebodyElse() && s.membership.Standing().Leased(s.membership.Now()) {
 		s.hosts.Finish(ctx)
 	}

@@ -25,7 +25,7 @@ type usage struct {
 	Requests float64       `json:"requests,omitempty"` // calls by callers that never move with the kind, also outside of transactions
 	Work     time.Duration `json:"work,omitempty"`     // time spent in methods, also outside of transactions
 	Bytes    int64         `json:"bytes,omitempty"`    // memory of the activations
-	Pinned   bool          `json:"pinned,omitempty"`   // a move could end timers, observers or streams
+	Pinned   bool          `json:"pinned,omitempty"`   // a move could end timers, observers or open iterators
 }
 
 // add adds the counts of another silo or kind. It does not change Partners, the list of co-accessed kinds.

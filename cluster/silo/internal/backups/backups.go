@@ -93,14 +93,14 @@ func (s *Backups) runStep(ctx context.Context, r *link.BackupRequest) (*link.Bac
 		}
 		return reply, s.describeFiles(r, reply)
 	case link.BackupGoOn:
-		upTo, held := s.Ledgers.FSM.Gate.Open(r.Backup)
+		upTo, paused := s.Ledgers.FSM.Gate.Open(r.Backup)
 		if err := s.resumeLedgers(ctx, r.Backup); err != nil {
 			s.captures.end(r.Backup)
 			return nil, err
 		}
 
 		var err error
-		reply.Stayed, err = s.captures.confirm(r.Backup, upTo, held)
+		reply.Stayed, err = s.captures.confirm(r.Backup, upTo, paused)
 		return reply, err
 	case link.BackupPull:
 		p := s.captures.part(r.Backup, r.Part)
@@ -150,7 +150,7 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 	}
 
 	// The pause may have expired while the snapshots were taken.
-	if held, _ := s.Ledgers.FSM.Gate.Holds(id); !held || s.Ledgers.Ledger.Pos() != pos {
+	if paused, _ := s.Ledgers.FSM.Gate.Holds(id); !paused || s.Ledgers.Ledger.Pos() != pos {
 		return errors.Join(errPauseExpired, c.release())
 	}
 
@@ -182,8 +182,8 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 // awaitPosition waits until a ledger that a backup has paused is applied up to a position.
 func awaitPosition(ctx context.Context, f *ledgers.FSM, id, pos uint64) error {
 	for {
-		held, changed := f.Gate.Holds(id)
-		if !held {
+		paused, changed := f.Gate.Holds(id)
+		if !paused {
 			return errPauseExpired
 		}
 		if f.Drained() >= pos {

@@ -129,10 +129,10 @@ func (b *captures) close() error {
 
 var errNoCapture = errors.New("it has dropped what it had captured, perhaps because it is stopping: back up again")
 
-// confirm decides whether a capture is valid. held reports whether the ledger was still paused when all silos had captured,
+// confirm decides whether a capture is valid. paused reports whether the ledger was still paused when all silos had captured,
 // and upTo is the position at which it was paused. If the gate had opened earlier, the capture is dropped: what this silo has
 // applied since then may be in the later capture of another silo.
-func (b *captures) confirm(id, upTo uint64, held bool) (stayed bool, err error) {
+func (b *captures) confirm(id, upTo uint64, paused bool) (stayed bool, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -140,7 +140,7 @@ func (b *captures) confirm(id, upTo uint64, held bool) (stayed bool, err error) 
 		return false, errNoCapture // Without an error, the reply would look like that of a build that lacks the field Stayed.
 	}
 
-	b.current.isConfirmed = held && upTo == b.current.pos
+	b.current.isConfirmed = paused && upTo == b.current.pos
 	if !b.current.isConfirmed {
 		return false, errors.Join(errPauseExpired, b.drop())
 	}

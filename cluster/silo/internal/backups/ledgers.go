@@ -38,7 +38,7 @@ type pausedLedger struct {
 type pausedSet struct {
 	mu     sync.Mutex
 	backup uint64
-	held   []pausedLedger
+	paused []pausedLedger
 }
 
 func (c *pausedSet) ledgersFor(backup uint64) []pausedLedger {
@@ -49,7 +49,7 @@ func (c *pausedSet) ledgersFor(backup uint64) []pausedLedger {
 		return nil
 	}
 
-	return c.held
+	return c.paused
 }
 
 // pauseLedgers pauses the ledgers that this silo leads, and returns their numbers. Ledger 0 is paused already.
@@ -58,13 +58,13 @@ func (s *Backups) pauseLedgers(backup uint64) (numbers []int) {
 		return nil
 	}
 
-	var held []pausedLedger
+	var paused []pausedLedger
 	for _, r := range s.Ledgers.All() {
 		// Read the term first: a leader that is confirmed in that term has applied everything that earlier leaders have
 		// acknowledged.
 		if leadership, _ := r.Group.Leadership(); leadership.Self {
 			if pos, ok := r.FSM.Gate.Hold(backup, pauseTimeout); ok {
-				held = append(held, pausedLedger{r, leadership.Term, pos})
+				paused = append(paused, pausedLedger{r, leadership.Term, pos})
 				numbers = append(numbers, r.Number)
 			}
 		}
@@ -74,7 +74,7 @@ func (s *Backups) pauseLedgers(backup uint64) (numbers []int) {
 	defer s.pausedSet.mu.Unlock()
 
 	s.pausedSet.backup = backup
-	s.pausedSet.held = held
+	s.pausedSet.paused = paused
 	return numbers
 }
 
@@ -115,9 +115,9 @@ func (s *Backups) resumeLedgers(ctx context.Context, backup uint64) error {
 
 	var checks errgroup.Group
 	for _, h := range s.pausedSet.ledgersFor(backup) {
-		_, held := h.FSM.Gate.Open(backup)
+		_, paused := h.FSM.Gate.Open(backup)
 		checks.Go(func() error {
-			if !held && h.Number != 0 { // the caller has opened the gate of ledger 0
+			if !paused && h.Number != 0 { // the caller has opened the gate of ledger 0
 				return errPauseExpired
 			}
 
@@ -142,10 +142,10 @@ func (s *Backups) resumeAll(backup uint64) {
 	defer c.mu.Unlock()
 
 	if c.backup == backup {
-		for _, h := range c.held {
+		for _, h := range c.paused {
 			h.FSM.Gate.Open(backup)
 		}
-		c.held = nil
+		c.paused = nil
 	}
 }
 

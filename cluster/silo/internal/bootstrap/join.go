@@ -122,23 +122,23 @@ func (s *Joiner) BelongToLedger(ctx context.Context, cluster string, initialMemb
 		return s.Self.Store.FoundPart(ledgers.LedgerPart, initialMembers)
 	}
 
-	part, err := s.Self.Store.Part(ledgers.LedgerPart)
+	ledgerStore, err := s.Self.Store.Part(ledgers.LedgerPart)
 	if err != nil {
 		return nil, "", err
 	}
-	if f, joined := part.Founded(); joined {
-		return part, f.ClusterID, nil
+	if f, joined := ledgerStore.Founded(); joined {
+		return ledgerStore, f.ClusterID, nil
 	}
 
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 
-	id, err := s.join(ctx, giveUp, part, ledgers.LedgerGroup)
+	id, err := s.join(ctx, giveUp, ledgerStore, ledgers.LedgerGroup)
 	if err == nil && id != consensus.PartOf(cluster, ledgers.LedgerPart) {
 		err = fmt.Errorf("it belongs to another cluster, %s", id)
 	}
 
-	return part, id, err
+	return ledgerStore, id, err
 }
 
 // bootstrappedWithoutUs reports whether err means that other silos have bootstrapped the cluster without this store, which may

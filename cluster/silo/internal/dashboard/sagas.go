@@ -82,8 +82,8 @@ func (q *request) run() (any, error) {
 
 	d.Status = statusOfRun(status)
 	for _, m := range q.Kinds[d.Record.Kind].Grain().Methods {
-		if program, ok := m.(interface{ Steps(version uint32) []string }); ok {
-			d.Steps = program.Steps(status.Version)
+		if definition, ok := m.(interface{ Steps(version uint32) []string }); ok {
+			d.Steps = definition.Steps(status.Version)
 		}
 	}
 

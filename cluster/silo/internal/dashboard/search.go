@@ -145,7 +145,7 @@ func (q *request) search() (any, error) {
 
 // withTimeouts adds a timeout to each request to the silos, since a search as a whole has no time limit.
 func withTimeouts(ask records.Ask) records.Ask {
-	return func(ctx context.Context, order, about, first string, r records.Request) (records.Reply, error) {
+	return func(ctx context.Context, operation, subject, first string, r records.Request) (records.Reply, error) {
 		limit := timeout
 		if r.Load != nil && !r.Load.Variable {
 			limit = loadTimeout
@@ -154,7 +154,7 @@ func withTimeouts(ask records.Ask) records.Ask {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 
-		return ask(ctx, order, about, first, r)
+		return ask(ctx, operation, subject, first, r)
 	}
 }
 

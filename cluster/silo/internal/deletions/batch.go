@@ -36,7 +36,7 @@ const (
 
 // Run finishes the deletions in the queue, until the incarnation ends.
 func (d *Deleter) Run() {
-	if d.plan.IsZero() {
+	if d.settings.IsZero() {
 		return
 	}
 
@@ -64,7 +64,7 @@ func (d *Deleter) Run() {
 		if d.attempt(life.Context(), all, last) {
 			delay = pollEvery
 		} else {
-			retryAt, delay = time.Now().Add(delay), backoff.Next(delay, min(maxBackoff, max(d.plan.Every, pollEvery)))
+			retryAt, delay = time.Now().Add(delay), backoff.Next(delay, min(maxBackoff, max(d.settings.Every, pollEvery)))
 		}
 	})
 }
@@ -76,8 +76,8 @@ func (d *Deleter) dueTime(a account, last batch) time.Time {
 		return due
 	}
 
-	for _, candidate := range []time.Time{a.Deleted.Add(min(settleTime, d.plan.Every)), last.Began.Add(d.plan.Every)} {
-		if candidate.After(due) && time.Until(candidate) <= 2*d.plan.Every {
+	for _, candidate := range []time.Time{a.Deleted.Add(min(settleTime, d.settings.Every)), last.Began.Add(d.settings.Every)} {
+		if candidate.After(due) && time.Until(candidate) <= 2*d.settings.Every {
 			due = candidate
 		}
 	}
@@ -174,7 +174,7 @@ func (e *erasure) erase(ctx context.Context, due []account) error {
 	faults.Pause("erasure/aliases-checked")
 
 	// The accounts are erased in chunks, because the keys of one chunk must fit into a single message to each silo.
-	perChunk := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*maxPrincipalBytes))/(1+len(e.plan.Keyed)))
+	perChunk := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*maxPrincipalBytes))/(1+len(e.settings.Keyed)))
 	for chunk := range slices.Chunk(due, perChunk) {
 		deleted, err := e.deleteKeys(ctx, chunk)
 		if err == nil && len(deleted) > 0 {
@@ -191,11 +191,11 @@ func (e *erasure) erase(ctx context.Context, due []account) error {
 func (e *erasure) keysOf(accounts ...account) (keys []records.Grain) {
 	hasLogins := slices.ContainsFunc(e.hosts.Self.Views.Current().Living(), func(m view.Member) bool { return m.Hosts(logins.UserKind) })
 	for _, a := range accounts {
-		for _, kind := range e.plan.Keyed {
+		for _, kind := range e.settings.Keyed {
 			keys = append(keys, records.Grain{Kind: kind, Key: []byte(a.Principal)})
 		}
 
-		if hasLogins && logins.IsPrincipal(a.Principal) && !slices.Contains(e.plan.Keyed, logins.UserKind) {
+		if hasLogins && logins.IsPrincipal(a.Principal) && !slices.Contains(e.settings.Keyed, logins.UserKind) {
 			keys = append(keys, records.Grain{Kind: logins.UserKind, Key: []byte(a.Principal)})
 		}
 	}
@@ -238,7 +238,7 @@ func (e *erasure) checkAliases(ctx context.Context, a account, batch []account) 
 
 // deleteFiles deletes the files of some accounts, and returns the accounts that have no file contents left.
 func (e *erasure) deleteFiles(ctx context.Context, accounts []account) ([]account, error) {
-	for _, store := range e.plan.Stores {
+	for _, store := range e.settings.Stores {
 		var owners []string
 		for _, a := range accounts {
 			owners = append(owners, a.Principal)
@@ -320,12 +320,12 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 
 	e.last = batch{Began: now}
 	keys := e.keysOf(accounts...)
-	swept, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepSweep, Grains: keys, AwaitsRegions: true})
+	removal, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepSweep, Grains: keys, AwaitsRegions: true})
 	if err != nil {
 		return err
 	}
 
-	purged, err := purgeSilos(ctx, e.steps, records.Erase{Step: records.StepPurge, Grains: keys, Stores: e.plan.Stores})
+	purged, err := purgeSilos(ctx, e.steps, records.Erase{Step: records.StepPurge, Grains: keys, Stores: e.settings.Stores})
 	if err != nil {
 		return err
 	}
@@ -349,9 +349,9 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 
 	log := e.hosts.Self.Log
 	log.InfoContext(sparse.Always(ctx), "deleted accounts are erased", "accounts", len(accounts))
-	if swept.Regions != nil && len(swept.Regions.Linked) > 0 {
+	if removal.Regions != nil && len(removal.Regions.Linked) > 0 {
 		log.Warn("linked regions erase only the logins and global variables of these accounts. If they have other data there, delete the accounts there too",
-			"regions", swept.Regions.Linked)
+			"regions", removal.Regions.Linked)
 	}
 
 	return nil
@@ -363,18 +363,18 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 // which changes when it restarts or receives a replica or a snapshot, reveals that. The purge itself can change it, by deleting
 // entries of the log that a replica has yet to receive. So the purge is repeated a few times, before the accounts are left to the
 // next batch.
-func purgeSilos(ctx context.Context, steps Steps, order records.Erase) (map[string]records.Erased, error) {
+func purgeSilos(ctx context.Context, steps Steps, request records.Erase) (map[string]records.Erased, error) {
 	for range maxPurges {
-		purged, err := steps.StepAtAll(ctx, order)
+		purged, err := steps.StepAtAll(ctx, request)
 		if err != nil {
 			return nil, err
 		}
 
-		surveyed, err := steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey})
+		current, err := steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey})
 		if err != nil {
 			return nil, err
 		}
-		if records.SameStamps(purged, surveyed) {
+		if records.SameStamps(purged, current) {
 			return purged, nil
 		}
 	}

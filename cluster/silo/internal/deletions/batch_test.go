@@ -17,9 +17,9 @@ type laggingSilo struct {
 	purges    int
 }
 
-func (s *laggingSilo) StepAtAll(_ context.Context, order records.Erase) (map[string]records.Erased, error) {
+func (s *laggingSilo) StepAtAll(_ context.Context, request records.Erase) (map[string]records.Erased, error) {
 	stamp := strconv.Itoa(min(s.purges, s.snapshots))
-	if order.Step == records.StepPurge {
+	if request.Step == records.StepPurge {
 		s.purges++
 	}
 

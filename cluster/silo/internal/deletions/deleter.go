@@ -43,22 +43,22 @@ func (p Plan) Version() view.Pair {
 // Steps executes the steps of an erasure. A step that reports something that it cannot erase returns that as an error.
 type Steps interface {
 	// StepAtAny runs a step on any silo that can run it.
-	StepAtAny(ctx context.Context, order records.Erase) (records.Erased, error)
-	// StepAtAll runs a step on all silos, one after the other, and returns their answers by store.
-	StepAtAll(ctx context.Context, order records.Erase) (map[string]records.Erased, error)
+	StepAtAny(ctx context.Context, request records.Erase) (records.Erased, error)
+	// StepAtAll runs a step on all silos, one after the other, and returns their answers by silo.
+	StepAtAll(ctx context.Context, request records.Erase) (map[string]records.Erased, error)
 }
 
 // Deleter deletes accounts on one incarnation of a silo. Any goroutine may call its methods, except Run.
 type Deleter struct {
-	plan  Plan
-	hosts *hosts.Hosts
-	steps Steps
-	queue queue
+	settings Plan
+	hosts    *hosts.Hosts
+	steps    Steps
+	queue    queue
 }
 
 // New returns a Deleter. It starts nothing.
-func New(plan Plan, h *hosts.Hosts, steps Steps) *Deleter {
-	return &Deleter{plan: plan, hosts: h, steps: steps, queue: queue{h.Ledgers.Ledger, h.Blocks}}
+func New(settings Plan, h *hosts.Hosts, steps Steps) *Deleter {
+	return &Deleter{settings: settings, hosts: h, steps: steps, queue: queue{h.Ledgers.Ledger, h.Blocks}}
 }
 
 // ErrNoPlan means that the silo has no silo.Accounts.
@@ -67,7 +67,7 @@ var ErrNoPlan = fmt.Errorf("the silo does not know what an account consists of. 
 // Check returns the reason why an account cannot be deleted on this silo, or nil.
 func (d *Deleter) Check(principal string) error {
 	switch {
-	case d.plan.IsZero():
+	case d.settings.IsZero():
 		return ErrNoPlan
 	case principal == "" || len(principal) > maxPrincipalBytes || !utf8.ValidString(principal):
 		return &wire.Invalid{
@@ -154,7 +154,7 @@ func (d *Deleter) List(ctx context.Context, principal string, limit int) (record
 		entry := records.DeletedAccount{Principal: a.Principal, Deleted: a.Deleted, Urgent: a.Urgent, Obstacle: d.lastErrorOf(a, last)}
 		if !a.Deleted.After(last.Includes) {
 			entry.Due = last.Began
-		} else if !d.plan.IsZero() {
+		} else if !d.settings.IsZero() {
 			entry.Due = d.dueTime(a, last)
 		}
 
@@ -185,7 +185,7 @@ func (d *Deleter) deletingSilos() []view.Member {
 
 // Elsewhere returns the address of a silo that deletes accounts, if this one does not.
 func (d *Deleter) Elsewhere() string {
-	if all := d.deletingSilos(); d.plan.IsZero() && len(all) > 0 {
+	if all := d.deletingSilos(); d.settings.IsZero() && len(all) > 0 {
 		return all[0].Addr
 	}
 	return ""
@@ -193,7 +193,7 @@ func (d *Deleter) Elsewhere() string {
 
 // checkBuilds fails during an upgrade that changes the kinds. A batch of the old build would miss the new kinds.
 func (d *Deleter) checkBuilds() error {
-	own := d.plan.Version().Value
+	own := d.settings.Version().Value
 	if slices.ContainsFunc(d.deletingSilos(), func(m view.Member) bool { return versions.Setting(m, versionName) != own }) {
 		return errors.New("the silos name different kinds in Config.Accounts. Finish the upgrade")
 	}
@@ -236,7 +236,7 @@ func (d *Deleter) Examine(f *wire.Findings) {
 	if warning.Count > 0 {
 		f.Trouble(warning)
 	}
-	if !d.plan.IsZero() || len(all) > 0 {
+	if !d.settings.IsZero() || len(all) > 0 {
 		f.Figure("martinelli_deleted_accounts", "Deleted accounts that await their erasure.", float64(len(all)))
 	}
 }

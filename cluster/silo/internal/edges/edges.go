@@ -60,9 +60,9 @@ type Config struct {
 // Edges holds the sessions of an incarnation.
 type Edges struct {
 	Config
-	friendStats friend.Tally
-	transfers   transfers
-	suspendedAt atomic.Pointer[time.Duration] // the membership's clock at the last Suspend
+	friendStats       friend.Tally
+	revocableRequests revocableRequests
+	suspendedAt       atomic.Pointer[time.Duration] // the membership's clock at the last Suspend
 
 	revocationsPending atomic.Bool // revocations of other regions may have arrived since endForeignTickets has last run
 	mergingStates      bool        // the ledger is merging the states of another region; only onApply uses this field
@@ -94,7 +94,7 @@ func (s *Edges) Host() *gateway.Host {
 
 		s.host = &gateway.Host{
 			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
-			Authorize: s.Authorize, AuthorizeRead: s.afterRelayed(s.AuthorizeRead), Parts: s.edgeParts(),
+			Authorize: s.Authorize, AuthorizeRead: s.afterRelayed(s.AuthorizeRead), Parts: s.sessionHandlers(),
 			Quotas: s.newQuotas(), Logins: s.Logins, Activity: s.Activity, KeepWorkers: !s.Simulated, IsSuspended: s.isSuspended,
 			Keys: idempotency.New(txnhost.Directory{
 				Blocks:  s.Hosts.Blocks,
@@ -121,8 +121,8 @@ func (s *Edges) hostForCommand() *gateway.Host {
 	return s.host
 }
 
-// edgeParts returns the request handlers that serve the sessions of this incarnation. It is called once, for the first session.
-func (s *Edges) edgeParts() []gateway.Part {
+// sessionHandlers returns the request handlers that serve the sessions of this incarnation. It is called once, for the first session.
+func (s *Edges) sessionHandlers() []gateway.Part {
 	clients := s.edgeClients()
 	return []gateway.Part{s.newHolds(clients), gateway.NewViews(&s.Hosts.Engine, s.Kinds), s.PeerPart(), clients}
 }

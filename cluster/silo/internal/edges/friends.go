@@ -131,5 +131,5 @@ func (s *Edges) EndGrants(ctx context.Context, variable wire.ID) error {
 
 	// With the empty principal, which has no tickets, the command only sends devices the new revocations. Earlier releases know
 	// this command.
-	return s.OrderAll(ctx, orderRenewTickets, wire.ID{})
+	return s.OrderAll(ctx, commandRenewTickets, wire.ID{})
 }

@@ -42,7 +42,7 @@ func (s *Edges) announceGrouped(ctx context.Context, kind string) error {
 	if err != nil {
 		return err
 	}
-	return s.OrderAll(ctx, orderCatchUp, wire.ID{})
+	return s.OrderAll(ctx, commandCatchUp, wire.ID{})
 }
 
 // changeRecord replaces a record of the ledger. It calls change again if another silo has changed the record first.

@@ -120,7 +120,7 @@ func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 		return fmt.Errorf("ending the tickets for peers: %w", err)
 	}
 
-	return s.OrderAll(ctx, orderRenewTickets, wire.NewID("", principal))
+	return s.OrderAll(ctx, commandRenewTickets, wire.NewID("", principal))
 }
 
 // replaceEpoch writes a random epoch.

@@ -252,9 +252,9 @@ func (s *Edges) executeRevocations(revocations []revocation) {
 		}
 	}
 
-	s.endHashed(principals)
+	s.endPrincipalsByHash(principals)
 	if endAll {
-		s.transfers.interrupt()
+		s.revocableRequests.interrupt()
 	}
 
 	switch host := s.hostForCommand(); {
@@ -374,7 +374,7 @@ func (s *Edges) endTicketsOf(ctx context.Context, r revocation) error {
 
 	recorded, err := s.endGrants(ctx, r.Subject)
 	if err == nil && recorded {
-		err = s.OrderAll(ctx, orderRenewTickets, wire.ID{})
+		err = s.OrderAll(ctx, commandRenewTickets, wire.ID{})
 	}
 
 	if err != nil || r.Order == OrderRecheck {
@@ -385,5 +385,5 @@ func (s *Edges) endTicketsOf(ctx context.Context, r revocation) error {
 	}
 
 	// A device that has reconnected in the meantime has the old ticket.
-	return s.OrderAll(ctx, orderEndHashed, wire.NewID("", strconv.FormatUint(r.Key, 10)))
+	return s.OrderAll(ctx, commandEndByHash, wire.NewID("", strconv.FormatUint(r.Key, 10)))
 }

@@ -63,13 +63,13 @@ func (s *Edges) relay(pos uint64, revocations []revocation) {
 		}
 
 		select {
-		case s.toRelay <- link.Revocation{Order: orderRelayed, About: wire.NewID(strconv.FormatUint(pos, 10), string(record))}.Append(nil):
+		case s.toRelay <- link.Revocation{Order: commandRelayed, About: wire.NewID(strconv.FormatUint(pos, 10), string(record))}.Append(nil):
 		default:
 		}
 	}
 }
 
-// executeRelayed executes an orderRelayed.
+// executeRelayed executes a commandRelayed.
 func (s *Edges) executeRelayed(subject wire.ID) error {
 	pos, err := strconv.ParseUint(subject.Kind(), 10, 64)
 	if err != nil || pos <= s.Hosts.Ledgers.FSM.Drained() {

@@ -22,12 +22,12 @@ import (
 // The commands that a request of link.ServiceRevoke can carry. The numbers are sent to other silos, so do not change them. A
 // principal is sent as the key of an ID.
 const (
-	OrderEndSessions  byte = iota + 1 // end the sessions of a principal
-	orderRenewTickets                 // make a principal's devices fetch a new ticket, and all devices with friends the new revocations
-	OrderRecheck                      // ask rules and hooks again about the sessions that read a variable
-	orderCatchUp                      // apply ledger 0 as far as it is committed now
-	orderEndHashed                    // end the sessions of the principal whose gateway.HashOf is the key, in decimal
-	orderRelayed                      // execute the revocations in the key, unless ledger 0 is applied up to the position in the kind
+	OrderEndSessions    byte = iota + 1 // end the sessions of a principal
+	commandRenewTickets                 // make a principal's devices fetch a new ticket, and all devices with friends the new revocations
+	OrderRecheck                        // ask rules and hooks again about the sessions that read a variable
+	commandCatchUp                      // apply ledger 0 as far as it is committed now
+	commandEndByHash                    // end the sessions of the principal whose gateway.HashOf is the key, in decimal
+	commandRelayed                      // execute the revocations in the key, unless ledger 0 is applied up to the position in the kind
 )
 
 // commandRetryDelay is the delay before a command is sent again.
@@ -75,27 +75,27 @@ func (s *Edges) sendCommand(ctx context.Context, m view.Member, b []byte) error 
 // ServeRevoke is the handler of link.ServiceRevoke.
 func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	r, err := link.DecodeRevocation(b)
-	if err == nil && r.Order == orderCatchUp {
+	if err == nil && r.Order == commandCatchUp {
 		return nil, s.catchUp(ctx)
 	}
 
 	if err == nil && r.Order == OrderEndSessions {
-		s.endHashed(map[uint64]bool{gateway.HashOf(r.About.Key()): true})
+		s.endPrincipalsByHash(map[uint64]bool{gateway.HashOf(r.About.Key()): true})
 		return nil, nil
 	}
 
-	if err == nil && r.Order == orderEndHashed {
+	if err == nil && r.Order == commandEndByHash {
 		hash, err := strconv.ParseUint(r.About.Key(), 10, 64)
-		s.endHashed(map[uint64]bool{hash: true})
+		s.endPrincipalsByHash(map[uint64]bool{hash: true})
 		return nil, err
 	}
 
-	if err == nil && r.Order == orderRelayed {
+	if err == nil && r.Order == commandRelayed {
 		return nil, s.executeRelayed(r.About)
 	}
 
-	if err == nil && r.Order == orderRenewTickets && r.About.Key() != "" {
-		s.transfers.end(map[uint64]bool{gateway.HashOf(r.About.Key()): true})
+	if err == nil && r.Order == commandRenewTickets && r.About.Key() != "" {
+		s.revocableRequests.end(map[uint64]bool{gateway.HashOf(r.About.Key()): true})
 	}
 
 	host := s.hostForCommand()
@@ -104,7 +104,7 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	}
 
 	switch r.Order {
-	case orderRenewTickets:
+	case commandRenewTickets:
 		host.RenewTickets(r.About.Key())
 	case OrderRecheck:
 		host.Recheck(r.About)
@@ -115,15 +115,15 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// endHashed ends everything that some principals have open on this silo. The principals are identified by their gateway.HashOf.
-func (s *Edges) endHashed(principals map[uint64]bool) {
+// endPrincipalsByHash ends everything that some principals have open on this silo. The principals are identified by their gateway.HashOf.
+func (s *Edges) endPrincipalsByHash(principals map[uint64]bool) {
 	if len(principals) == 0 {
 		return
 	}
 
 	isRevoked := func(principal string) bool { return principals[gateway.HashOf(principal)] }
 	s.Hosts.Grains.EndStreamsWhere(isRevoked) // Even without sessions here, because a session on another silo may read this silo's iterators.
-	s.transfers.end(principals)
+	s.revocableRequests.end(principals)
 	s.Logins.ForgetWhere(isRevoked)
 
 	if host := s.hostForCommand(); host != nil {

@@ -34,32 +34,32 @@ func (a Addresses) Epoch(ctx context.Context, principal string) ([]byte, error) 
 // OnRevoke calls end when the sessions or the epoch of a principal end, until stop is called. isCertain is false if the silo
 // cannot tell whether it has missed such a revocation.
 func (a Addresses) OnRevoke(principal string, end func(isCertain bool)) (stop func()) {
-	t := &transfer{gateway.HashOf(principal), end}
-	a.transfers.running.Store(t, nil)
-	return func() { a.transfers.running.Delete(t) }
+	t := &revocableRequest{gateway.HashOf(principal), end}
+	a.revocableRequests.running.Store(t, nil)
+	return func() { a.revocableRequests.running.Delete(t) }
 }
 
-// transfers are the running requests of staff, and downloads by signed URL. Revoke ends sessions before it changes the ticket
-// epoch, so a download that begins between these steps has a new session and a valid URL. The command that follows the change of
-// the epoch ends such a download.
-type transfers struct{ running sync.Map }
+// revocableRequests are the running requests of staff, and downloads by signed URL. Revoke ends sessions before it changes the
+// ticket epoch, so a download that begins between these steps has a new session and a valid URL. The command that follows the
+// change of the epoch ends such a download.
+type revocableRequests struct{ running sync.Map }
 
-type transfer struct {
+type revocableRequest struct {
 	principal uint64 // its gateway.HashOf
 	end       func(isCertain bool)
 }
 
-func (all *transfers) end(principals map[uint64]bool) {
+func (all *revocableRequests) end(principals map[uint64]bool) {
 	for key := range all.running.Range {
-		if t := key.(*transfer); principals[t.principal] {
+		if t := key.(*revocableRequest); principals[t.principal] {
 			t.end(true)
 		}
 	}
 }
 
-// interrupt ends the transfers of all principals, because any of them may have been revoked.
-func (all *transfers) interrupt() {
+// interrupt ends the requests of all principals, because any of them may have been revoked.
+func (all *revocableRequests) interrupt() {
 	for key := range all.running.Range {
-		key.(*transfer).end(false)
+		key.(*revocableRequest).end(false)
 	}
 }

@@ -66,12 +66,13 @@ func (s *Edges) mayHaveMissedCommands() bool {
 	return !s.Membership.Standing().Leased(s.Membership.Now()) && !s.Membership.HasLeft()
 }
 
-// Suspend ends all sessions and transfers. No session begins until the incarnation has a lease again.
+// Suspend ends all sessions, requests of staff, and downloads by signed URL. No session begins until the incarnation has a lease
+// again.
 func (s *Edges) Suspend() {
 	now := s.Membership.Now()
 	s.suspendedAt.Store(&now)
 
-	s.transfers.interrupt()
+	s.revocableRequests.interrupt()
 	if host := s.Present(); host != nil {
 		host.Disconnect()
 	}
