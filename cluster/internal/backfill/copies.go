@@ -140,7 +140,7 @@ func (c copySource) process(ctx context.Context, assigned assignment, records []
 	})
 
 	for i, o := range outcomes {
-		// A refusal or a fence is not a failure of the grain: this silo has lost the slot.
+		// A view.Refusal or a fencing error is not a failure of the grain: this silo no longer serves the slot.
 		if o.err == nil || errors.As(o.err, new(*view.Refusal)) || errors.Is(o.err, wire.ErrFenced) {
 			continue
 		}

@@ -102,7 +102,7 @@ func (d *durableSource) list(ctx context.Context, assigned assignment, each func
 	return context.Cause(ctx)
 }
 
-// scan calls each with the records of an assignment in the ledgers, and with some other records.
+// scan calls each with the records of an assignment in the ledgers, and possibly with records of slots outside the assignment.
 func (d *durableSource) scan(ctx context.Context, assigned assignment, each func(state.Entry, []byte)) error {
 	// Unless view.Ledgers.Whole is set, ledger 0 has the saved states (grains.State) of all grains, and this silo has a replica
 	// of it.

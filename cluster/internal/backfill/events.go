@@ -57,8 +57,8 @@ func (j *job) pollEvents(ctx context.Context, p plan) {
 
 // hasOld reads up to the first old event. That event is the only one that it reads twice. The keys of a stream are divided into
 // partitions (wire.EventParts), which are read one by one. A read does not end by itself, so each stops at the position that was
-// the last at the start. A read also yields control records, which are not events: such a record only indicates how far the read has
-// come.
+// the last at the start. A read also yields control records (their Mark is not zero), which are not events: such a record only
+// indicates how far the read has come.
 func (s *eventScan) hasOld(ctx context.Context) (found bool, err error) {
 	var last uint64
 

@@ -321,9 +321,9 @@ func (j *job) work(ctx context.Context) {
 	var passErr error
 	for _, assignment := range p.source.assignments() {
 		assignment.slots = view.SlotsWhere(func(slot int) bool {
-			open := assignment.slots.Has(slot) && !finished.Has(slot)
-			hasUnfinished = hasUnfinished || open
-			return open && !j.attempted.Has(slot)
+			isUnfinished := assignment.slots.Has(slot) && !finished.Has(slot)
+			hasUnfinished = hasUnfinished || isUnfinished
+			return isUnfinished && !j.attempted.Has(slot)
 		})
 		if countSlots(assignment.slots) == 0 {
 			continue

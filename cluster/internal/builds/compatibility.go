@@ -12,11 +12,11 @@ import (
 // This file has the decisions of a silo that starts. Package schema finds the differences, and this file decides which of them
 // forbid a start. The caller (cluster/silo/internal/schemas) takes these steps with the Known that it has read from ledger 0:
 //
-//  1. Notice adds the silos whose release predates the Record, and which therefore do not add themselves to it.
-//  2. Judge compares the build with all schemas that have ever run, because their values may still be stored.
-//  3. Beside compares it with the build of each running silo, which must be able to read what this one writes.
-//  4. Enter returns the next Known. The caller writes it by compare-and-swap, so of two silos that start at once, one is checked
-//     against the other.
+//  1. Known.Notice adds the silos whose release predates the Record, and which therefore do not add themselves to it.
+//  2. Known.Judge compares the build with all schemas that have ever run, because their values may still be stored.
+//  3. Known.Beside compares it with the build of each running silo, which must be able to read what this one writes.
+//  4. Known.Enter returns the next Known. The caller writes it by compare-and-swap, so of two silos that start at once, one is
+//     checked against the other.
 //
 // Known (builds.go) has a History for each kind, the last build of each store (a silo's data directory), and the schemas by their
 // IDs. Build.ids has the ID of each kind's schema, or "" if its generated code has none. A part is what a kind stores under one
@@ -88,7 +88,7 @@ func (b Build) Regroups(t *view.Table) (diffs []schema.Difference) {
 	for _, m := range t.Members {
 		advertised := m.Groupings()
 		for _, kind := range m.Kinds {
-			if current, described := b.Schemas[kind]; described {
+			if current, hasSchema := b.Schemas[kind]; hasSchema {
 				diffs = appendNew(diffs, schema.Regrouped(kind, advertised[kind], current.Group))
 			}
 		}
@@ -114,8 +114,8 @@ func appendNew(diffs, more []schema.Difference) []schema.Difference {
 // compare compares a kind of a build with one schema that has run. A state or a method that the build lacks gives only a warning,
 // because its values stay. So does a narrower integer, if the build's schema has run before, as in a rollback.
 func (k Known) compare(id string, b Build, kind string) (refused, warned []schema.Difference) {
-	current, described := b.Schemas[kind]
-	if !described || id == b.ids[kind] {
+	current, hasSchema := b.Schemas[kind]
+	if !hasSchema || id == b.ids[kind] {
 		return nil, nil
 	}
 
@@ -200,8 +200,8 @@ func (k Known) Enter(run view.Run, b Build, stores []string) Known {
 
 // updateSince returns History.Since after a build has started.
 func updateSince(oldest map[string]uint32, b Build, kind string) map[string]uint32 {
-	current, described := b.Schemas[kind]
-	if !described {
+	current, hasSchema := b.Schemas[kind]
+	if !hasSchema {
 		return nil
 	}
 
@@ -217,11 +217,11 @@ func updateSince(oldest map[string]uint32, b Build, kind string) map[string]uint
 
 // mayDowngrade reports whether a build may write an older version of a kind's values than an earlier build had.
 func (k Known) mayDowngrade(b Build, kind string) bool {
-	current, described := b.Schemas[kind]
+	current, hasSchema := b.Schemas[kind]
 	return slices.ContainsFunc(k.Ran(kind), func(ran schema.Kind) bool {
 		return slices.ContainsFunc(ran.Parts, func(p wire.PartSchema) bool {
 			own, has := current.Part(p)
-			return (has || !described) && own.Version() < p.Version()
+			return (has || !hasSchema) && own.Version() < p.Version()
 		})
 	})
 }

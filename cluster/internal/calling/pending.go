@@ -27,7 +27,7 @@ func Finished(grain wire.ID, inv wire.Invocation) error {
 }
 
 // Pending counts the calls and operations that are running in a transaction, so that it cannot commit without them. The zero value
-// is open. It is safe for concurrent use.
+// is open. It is safe for concurrent use. Its calls of faults.Is return true only in tests that disable a check on purpose.
 type Pending struct{ state atomic.Int32 }
 
 // closedBit is set in Pending.state by Close. The lower bits are the count.

@@ -92,8 +92,9 @@ func (f *Filter) redactError(encoded []byte, mayReadCounter bool) []byte {
 	return errorFields.rewrite(encoded)
 }
 
-// redactStatusEntry redacts the message of a gRPC status, which often repeats the text of another error. It leaves the entries of
-// the application's own errors unchanged.
+// redactStatusEntry redacts the message of a gRPC status, which often repeats the text of another error. entry is one item of the
+// encoded error's field "entries": an error type's number, and a payload. Entries that hold the application's own errors stay
+// unchanged.
 func redactStatusEntry(entry []byte, redact func(string) string) []byte {
 	const entryNumber, entryPayload = 1, 2
 

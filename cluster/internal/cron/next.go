@@ -87,8 +87,8 @@ func (s *Schedule) firstWallTime(from int64) (wallTime int64, ok bool) {
 		monthMatches := s.months.has(int(month-1)%12 + 1)
 		for ; day <= monthLength; day++ {
 			if monthMatches && s.hasDay(day, monthLength, weekday) {
-				if clock, ok := s.firstTimeOfDay(h, m, sec); ok {
-					return midnight + int64(clock), true
+				if secondOfDay, ok := s.firstTimeOfDay(h, m, sec); ok {
+					return midnight + int64(secondOfDay), true
 				}
 			}
 
@@ -113,7 +113,7 @@ func (s *Schedule) hasDay(day, monthLength, weekday int) bool {
 }
 
 // firstTimeOfDay returns the first second of the day, at or after h:m:sec, that matches the schedule.
-func (s *Schedule) firstTimeOfDay(h, m, sec int) (clock int, ok bool) {
+func (s *Schedule) firstTimeOfDay(h, m, sec int) (secondOfDay int, ok bool) {
 	if s.hours.has(h) {
 		if next := s.seconds.firstFrom(sec); s.minutes.has(m) && next != none {
 			return h*3600 + m*60 + next, true

@@ -16,7 +16,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// recordsKind is the grain kind in the keys of the records. Only silos write records of such kinds under wire.PlaceState.
+// recordsKind is the grain kind in the keys of the records. Their state number is wire.PlaceState, a number for system records,
+// which only silos write.
 const recordsKind = "martinelli.deadletters"
 
 func keyOf(record int) commit.StateKey {

@@ -407,6 +407,7 @@ func (s *Store) Of(grains []wire.ID) (calls, others []string) {
 
 	byHash := map[string][]wire.ID{}
 	for _, id := range grains {
+		// WithPost derives the key of a durable call that this grain has stored.
 		hash, _ := callKey(wire.WithPost(context.Background(), id, wire.Reminder{}))
 		byHash[hash] = append(byHash[hash], id)
 	}

@@ -40,7 +40,8 @@
 //   - A group of a view is its rows with one key, as opposed to a device's group of changes.
 //   - A frontier identifies the updates that a copy contains. Only frontiers with the same Ingress can be compared, so a view
 //     that is computed here draws a random Ingress whenever it starts from scratch.
-//   - The record (package record) is a hidden family in which the silos list the elements that each job has assigned to sets.
+//   - The output record (package record) is a hidden family in which the silos list the elements that each job has assigned to
+//     sets.
 //   - A shared value is computed from views once, and is then used by all jobs of a process until a round invalidates it.
 //   - The depth of a run is the length of the chain of runs whose writes have triggered it. It is 0 if anything else triggered
 //     the run.

@@ -120,7 +120,7 @@ type localView struct {
 
 	mu         sync.Mutex
 	network    *network // nil initially, and after a source has failed
-	ageVersion uint64   // Node.Ages at the last pull
+	ageVersion uint64   // Node.Ages at the last pull; it changes when values may have expired
 	all        wire.Materialized
 	byKey      map[string]wire.Materialized // the same entries, by their encoded key; nil until a single key is first read
 	frontier   wire.Frontier

@@ -108,9 +108,9 @@ func (t *runEngine) Read(ctx context.Context, variable wire.ID, use func(wire.Ob
 		return t.refuse("waits for variable " + variable.String())
 	}
 
-	// A set's Assign method, which makes the set equal to a process's output, reads the record (package record). It also reads
-	// the set itself, with a wire.Concern, a filter for the changes that matter to the reader. The silos' own runs keep changing
-	// both, which should not trigger a dry run.
+	// A set's Assign method, which makes the set equal to a process's output, reads the output record (package record), which
+	// lists the elements that the job has added. It also reads the set itself, with a wire.Concern, a filter for the changes that
+	// matter to the reader. The silos' own runs keep changing both, which should not trigger a dry run.
 	byAssign := variable.Kind() == record.Name || wire.ConcernOf(ctx) != nil
 	if err := t.depend(dependency{variable, onVariable}, !byAssign); err != nil {
 		return err
@@ -176,7 +176,8 @@ func (t *runEngine) Mutate(ctx context.Context, variable wire.ID, op []byte) err
 	return t.s.node.Overlay(variable, op)
 }
 
-// markOverlay records that the job writes a variable, and returns the job's additions to the record. The caller holds the lock.
+// markOverlay records that the job writes a variable, and returns the job's additions to the output record. The caller holds the
+// lock.
 func (t *runEngine) markOverlay(variable wire.ID) map[string]bool {
 	o := t.s.overlays[variable]
 	if o == nil {
@@ -193,9 +194,9 @@ func (t *runEngine) markOverlay(variable wire.ID) map[string]bool {
 	return t.job.output[variable]
 }
 
-// Outputs implements wire.Recorder. It returns the silos' record, updated with what the runs on this device have done since. A
-// set's Assign calls it in order to write only the difference from the last run. written holds the elements that the job has
-// added. uncertain holds the elements that may or may not be in the set, which Assign removes unless the run outputs them.
+// Outputs implements wire.Recorder. It returns the silos' output record, updated with what the runs on this device have done
+// since. A set's Assign calls it in order to write only the difference from the last run. written holds the elements that the job
+// has added. uncertain holds the elements that may or may not be in the set, which Assign removes unless the run outputs them.
 func (t *runEngine) Outputs(ctx context.Context, variable wire.ID) (written, uncertain map[string]struct{}, err error) {
 	if err := t.hold(ctx, variable); err != nil {
 		return nil, nil, err

@@ -32,9 +32,9 @@ type view struct {
 	copy     wire.Materialized
 	frontier wire.Frontier
 	// At most one of network and mirror updates the copy.
-	network *network
-	mirror  follow.Tapped
-	tap     *follow.Watcher // watches mirror
+	network       *network
+	mirror        follow.Tapped
+	mirrorWatcher *follow.Watcher // watches mirror
 }
 
 func newView(h *Host, kind *wire.NodeKind, p *plan) *view {
@@ -116,20 +116,20 @@ func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 	// changes.
 	whole, reset := v.mirror != mirror, false
 	if whole {
-		v.stopTap()
+		v.stopMirrorWatcher()
 		var all any
-		all, v.tap = mirror.Tap()
+		all, v.mirrorWatcher = mirror.Tap()
 		v.mirror, items = mirror, follow.Weigh(nil, v.kind, all, +1)
 	}
 
-	changes, frontier, failure := mirror.Drain(v.tap)
+	changes, frontier, failure := mirror.Drain(v.mirrorWatcher)
 	for _, c := range changes {
 		items = follow.Weigh(follow.Weigh(items, v.kind, c.Died, -1), v.kind, c.Born, +1)
 		reset = reset || c.Reset
 	}
 
 	if err := v.apply(flow.AppendBatch(nil, items, follow.Opaque), whole, reset); err != nil {
-		v.stopTap()
+		v.stopMirrorWatcher()
 		return false, err
 	}
 
@@ -137,12 +137,12 @@ func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 	return false, failure
 }
 
-func (v *view) stopTap() {
-	if v.tap != nil {
-		v.tap.Stop()
+func (v *view) stopMirrorWatcher() {
+	if v.mirrorWatcher != nil {
+		v.mirrorWatcher.Stop()
 	}
 	v.mirror = nil
-	v.tap = nil
+	v.mirrorWatcher = nil
 }
 
 // compute brings the copy up to date from the node's variables, if all are held. The caller holds mu.
@@ -159,7 +159,7 @@ func (v *view) compute() (computed bool, err error) {
 			return false, nil
 		}
 
-		v.stopTap()
+		v.stopMirrorWatcher()
 		v.setNetwork(n)
 	}
 

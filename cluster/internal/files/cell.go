@@ -170,8 +170,8 @@ func (s Spelling) stripThousands(cell string) (string, error) {
 	// In a number such as 1.500, the separator may mark decimals or thousands. Keep the cell if it is known to mark decimals, and
 	// refuse the cell if its meaning is unknown.
 	if thousands.MatchString(cell) {
-		switch sign := cell[len(cell)-4 : len(cell)-3]; {
-		case sign == s.Decimal, s.Decimal == "" && sign == s.defaultDecimal && !s.strict:
+		switch punctuation := cell[len(cell)-4 : len(cell)-3]; {
+		case punctuation == s.Decimal, s.Decimal == "" && punctuation == s.defaultDecimal && !s.strict:
 			return cell, nil
 		case s.Decimal == "":
 			return "", fmt.Errorf("%q may have decimals or thousands: name the decimal sign with --decimal, or remove the separator", cell)
@@ -192,8 +192,8 @@ func (s Spelling) stripThousands(cell string) (string, error) {
 	}
 
 	whole = strings.ReplaceAll(whole, separator, "")
-	isOtherSign := fraction != "" && (fraction[:1] == separator || s.Decimal != "" && fraction[:1] != s.Decimal)
-	if separator == s.Decimal || isOtherSign || strings.ContainsAny(whole, ".,") {
+	hasWrongDecimalSeparator := fraction != "" && (fraction[:1] == separator || s.Decimal != "" && fraction[:1] != s.Decimal)
+	if separator == s.Decimal || hasWrongDecimalSeparator || strings.ContainsAny(whole, ".,") {
 		return cell, nil
 	}
 

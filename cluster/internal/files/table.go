@@ -74,14 +74,14 @@ func layoutOf(t Table) layout {
 		return l
 	}
 
-	plain := t.State.Columns
+	valueColumns := t.State.Columns
 	if t.hasWholeValues() {
-		plain = []cluster.Column{{Type: records.JSON}}
+		valueColumns = []cluster.Column{{Type: records.JSON}}
 	} else if t.Fields != nil {
-		plain = t.Fields
+		valueColumns = t.Fields
 	}
 
-	for _, c := range plain {
+	for _, c := range valueColumns {
 		name := strings.Join(c.Path, ".")
 		qualified := strings.Join(append([]string{valueColumn}, c.Path...), ".")
 		if slices.Contains([]string{"", keyColumn, eventColumn, tagColumn}, normalizeName(name)) {

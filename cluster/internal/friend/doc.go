@@ -17,16 +17,17 @@
 //     principal read or write a scope.
 //   - The revocation list (grant.Bulletin) is signed. A certificate or a grant carries the serial number that the list had when
 //     it was signed, and a revocation invalidates those with a lower serial number. The authority is the cluster's signing key.
-//   - An opening is the random id of one incarnation of a device. A sequence is the numbered changes of one opening to one
-//     variable. The ledger's receipt records how many of them it has processed, that is, applied or refused.
+//   - An incarnation of a device (commit.Opening) begins when the device opens its database, and has a random id. A sequence is
+//     the numbered changes of one incarnation to one variable. The ledger's receipt records how many of them it has processed,
+//     that is, applied or refused.
 //   - A [Unit] is one change or one group, signed as a whole. Its dependencies ([Need]) are the changes that must take effect
 //     before it.
 //   - A [Statement] is a silo's signature over a state of a variable and the receipts of the changes in that state. Its Ties
 //     field lists the other variables that groups have changed together with this one.
-//   - An [Alias] is a hash that stands for an opening, and a tag is a hash that stands for a variable.
+//   - An [Alias] is a hash that stands for an incarnation, and a tag is a hash that stands for a variable.
 //   - A blinded grant does not reveal the name of its scope. A [Veil] holds the hashes that let a device present such a grant.
 //   - A restore epoch is a period in which the ledger has not been rolled back.
-//   - The marks of some data (device.Past) identify the states of a cluster from which that data is derived.
+//   - The high-water marks of some data (device.Past) identify the states of a cluster from which that data is derived.
 //   - A [Share] is a scope that a device exchanges with its friends. Its locator (Veil.Locator) identifies the scope without
 //     naming it.
 //   - A variable's base is its state as the silos have it, without the changes that devices have layered over it.

@@ -39,12 +39,13 @@ func TagOf(s grant.Scheme, id wire.ID) commit.Tag {
 	return commit.Tag(sum[:])
 }
 
-// Alias returns the name by which friends know an opening. A device chooses the names of its openings, so it could reuse the name
-// of another device's opening. It cannot choose an alias, because that is a hash that includes the owner. Aliases are in the
-// interval of actor ids that is reserved for in-memory layers over variables (from crdt.FirstOverlay on), and the ledger ignores
-// that interval. So no change is refused because it has observed a friend's change that never arrives.
-func Alias(s grant.Scheme, owner commit.Owner, opening crdt.Actor) crdt.Actor {
-	sum := s.Hash(binary.BigEndian.AppendUint64(owner[:], uint64(opening)))
+// Alias returns the id by which friends know an incarnation of a device (commit.Opening). A device chooses the ids of its
+// incarnations, so it could reuse the id of another device's incarnation. It cannot choose an alias, because that is a hash that
+// includes the owner. Aliases are in the interval of actor ids that is reserved for in-memory layers over variables (from
+// crdt.FirstOverlay on), and the ledger ignores that interval. So no change is refused because it has observed a friend's change
+// that never arrives.
+func Alias(s grant.Scheme, owner commit.Owner, incarnation crdt.Actor) crdt.Actor {
+	sum := s.Hash(binary.BigEndian.AppendUint64(owner[:], uint64(incarnation)))
 	return crdt.FirstOverlay | crdt.Actor(binary.BigEndian.Uint64(sum[:])>>3)
 }
 
@@ -97,7 +98,8 @@ func Seen(deps []Need, variable commit.Tag, alias crdt.Actor) uint64 {
 }
 
 // Overreaches reports whether a unit exceeds its dependencies: whether run has dots after seen that the ledger has applied. run is
-// what a unit has observed, seen is the last dot that the unit's dependencies cover, and r is the receipt of run's alias.
+// a range of consecutive dots that a unit has observed, seen is the last dot that the unit's dependencies cover, and r is the
+// receipt of run's alias.
 //
 // A dishonest author names such dots in advance, to remove what another user adds later. An honest author names them only if it
 // had discarded the change that created them. In both cases the unit is not accepted until its author signs it again with that
@@ -119,7 +121,7 @@ type Statement struct {
 	At       int64         `pb:"4"`
 	Hash     []byte        `pb:"5"` // the hash of the state
 	Receipts []Receipt     `pb:"6"` // without the reasons of refusals
-	Past     []byte        `pb:"7"` // a device.Past with the marks of the state
+	Past     []byte        `pb:"7"` // a device.Past with the high-water marks of the state
 	Ties     commit.Ties   `pb:"8,omitempty,enc=.Append,dec=commit.DecodeTies,type=commit.Ties"`
 	Grouped  string        `pb:"9"` // the cluster's device.Kinds, if Ties is not empty
 }
@@ -141,7 +143,7 @@ func (v Version) After(other Version) bool {
 	return v.Position > other.Position || v.Position == other.Position && v.At > other.At
 }
 
-// Receipt is the ledger's receipt for one opening, identified by its alias, in one variable.
+// Receipt is the ledger's receipt for one incarnation of a device, identified by its alias, in one variable.
 type Receipt struct {
 	Alias          crdt.Actor `pb:"1,fixed"`
 	commit.Receipt `pb:"2,enc=.Append,dec=commit.DecodeReceipt,type=commit.Receipt"`
@@ -267,5 +269,5 @@ type Share struct {
 type Carried struct {
 	Signed []byte `pb:"1"`
 	Waited int    `pb:"2"` // for how many ticks (device.TickTime) silos have postponed its author's units
-	Amount uint64 `pb:"3"` // the sum of the large amounts that it adds to counters, or subtracts
+	Amount uint64 `pb:"3"` // the sum of the amounts above crdt.SmallAmount that it adds to counters, or subtracts
 }

@@ -33,7 +33,8 @@ type Silo interface {
 
 	// Rights reports whether the device may share a scope, and write it.
 	Rights(grant.Scope) (write bool, err error)
-	// State returns a variable that the device may read, as of a position or later, and its marks, as an encoded device.Past.
+	// State returns a variable that the device may read, as of a position or later, and its high-water marks, as an encoded
+	// device.Past.
 	State(id wire.ID, position uint64) (state, past []byte, err error)
 	// Advance joins deltas that the ledger has just produced into a result of State.
 	Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error)
@@ -143,7 +144,7 @@ var errChangedDuringRead = errors.New("the variable has changed too much while i
 // position after the silo has caught up. So the method read records the deltas that the ledger produces in between (Silo.Tap),
 // and signStatement joins them into the state. That brings each state to the later position.
 func (n *Notary) signStatements(wants []Want) ([]Result, error) {
-	states, tapped, err := n.read(wants)
+	states, captured, err := n.read(wants)
 	if err != nil {
 		return nil, err
 	}
@@ -151,23 +152,23 @@ func (n *Notary) signStatements(wants []Want) ([]Result, error) {
 	results := make([]Result, len(wants))
 	size := 0
 	for i := 0; i < len(states) && size < BatchBytes; i++ {
-		results[i] = n.signStatement(wants[i], states[i], tapped)
+		results[i] = n.signStatement(wants[i], states[i], captured)
 		size += len(results[i].Signed) + len(results[i].State)
 	}
 
 	return results, nil
 }
 
-// read reads the variables of wants in order, until the time or size limit is reached. tapped holds the ledger's changes to them
+// read reads the variables of wants in order, until the time or size limit is reached. captured holds the ledger's changes to them
 // during the read.
-func (n *Notary) read(wants []Want) (states []replicaState, tapped commit.Tapped, err error) {
+func (n *Notary) read(wants []Want) (states []replicaState, captured commit.Tapped, err error) {
 	ids := make([]wire.ID, len(wants))
 	for i, w := range wants {
 		ids[i] = w.Variable
 	}
 
 	after, end := n.Silo.Tap(ids, MaxState)
-	defer func() { tapped = end() }() // even if a hook panics
+	defer func() { captured = end() }() // even if a hook panics
 
 	// totalBytes is the size of all states that were read. answerBytes is the size of those that the device lacks, and that the
 	// answer will carry.
@@ -187,7 +188,7 @@ func (n *Notary) read(wants []Want) (states []replicaState, tapped commit.Tapped
 		}
 	}
 
-	return states, tapped, n.Silo.CatchUp()
+	return states, captured, n.Silo.CatchUp()
 }
 
 // TooLarge returns the error for a variable of size bytes, which is too large to get a statement.
@@ -196,8 +197,8 @@ func TooLarge(size int) error {
 }
 
 // signStatement signs the statement of one variable. It leaves the state out of the result if the device has that state already.
-func (n *Notary) signStatement(w Want, read replicaState, tapped commit.Tapped) Result {
-	recorded := tapped.Variables[w.Variable]
+func (n *Notary) signStatement(w Want, read replicaState, captured commit.Tapped) Result {
+	recorded := captured.Variables[w.Variable]
 	// Nothing is recorded if the variable's deltas were too large, or if the ledger was restored from a snapshot meanwhile.
 	if read.err != nil || recorded == nil {
 		return failureResult(cmp.Or(read.err, errChangedDuringRead))
@@ -216,7 +217,7 @@ func (n *Notary) signStatement(w Want, read replicaState, tapped commit.Tapped) 
 		sum = n.Authority.Hash(state)
 	}
 
-	s := Statement{Variable: w.Variable, Lineage: n.Silo.Lineage(tapped.Position), At: n.Silo.Now(), Hash: sum[:], Past: past}
+	s := Statement{Variable: w.Variable, Lineage: n.Silo.Lineage(captured.Position), At: n.Silo.Now(), Hash: sum[:], Past: past}
 	s.Ties = recorded.Ties
 	if s.Ties.Last() > 0 {
 		s.Grouped = n.Silo.Grouped()

@@ -5,10 +5,10 @@
 // [Data] implements the operations, and [Conn] implements the WebSocket protocol. docs/http.md describes the JSON forms of
 // variables.
 //
-// A read or a watch first resolves its source: a variable, a view, a page or a query (front.go). The readers of a variable share
-// a copy of it (package copies), either as JSON (variable.go) or as rows (query.go). A follower checks each reader's permissions
-// (follower.go). A write converts its body into one encoded operation for the engine (write.go). The code that depends on a
-// variable's type is in the Shapes (shapes.go, sequence.go, composed.go, update.go).
+// A read or a watch first resolves its source: a variable, a view, a page or a query (front.go). The readers of a variable share a
+// copy of it (package copies), either as JSON (variable.go) or as rows (query.go). A guardedReader checks each reader's
+// permissions (guarded_reader.go). A write converts its body into one encoded operation for the engine (write.go). The code that
+// depends on a variable's type is in the Shapes (shapes.go, sequence.go, composed.go, update.go).
 //
 // # Terms
 //

@@ -29,18 +29,18 @@ func (w *write) withMask(removed []string) []string {
 	}
 
 	first := removed[0]
-	mark, needed := l.Mark(first)
+	masked, needed := l.Mark(first)
 	if !needed {
 		return removed
 	}
 
 	// A JSON caller never sees unknown fields, so such a mask must be replaced. In all other cases the build's own mask is
 	// better, because any other mask makes a replica read all elements.
-	if strings.Contains(mark[len(first):], seesUnknown) {
-		mark = string(wire.AppendBytes([]byte(first), maskField, maskOf(w.types[0])))
+	if strings.Contains(masked[len(first):], seesUnknown) {
+		masked = string(wire.AppendBytes([]byte(first), maskField, maskOf(w.types[0])))
 	}
 
-	return append(removed, mark)
+	return append(removed, masked)
 }
 
 // maskOf returns the mask of the fields that a type declares.

@@ -171,7 +171,7 @@ func (q *variableQuery) watch(ctx context.Context, emit Emit) error {
 	defer func() { memory.release() }()
 
 	req, live := q.open(&memory)
-	f, err := q.variable.follow(ctx, req)
+	f, err := q.variable.openReader(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -237,8 +237,8 @@ func (q *viewQuery) follow(ctx context.Context, changed func() (more bool, err e
 	return err
 }
 
-// applyChange applies a change. It refuses a source that is too large before it copies any row, and charges the copies while they
-// wait to be processed.
+// applyChange applies a change: its added rows (Born) and its removed rows (Died). It refuses a source that is too large before it
+// copies any row, and charges the copies while they wait to be processed.
 func (q *viewQuery) applyChange(ctx context.Context, c Change) error {
 	bytes := 0
 	for _, e := range c.Born {

@@ -12,8 +12,8 @@ import (
 //
 // As a result, no update is sent during a write, and the update after a write has the write's id as its ack. A client that shows
 // its writes optimistically can drop each local copy in the same step as it applies that update, so a counter never shows a write
-// twice or not at all. The watchers share one reader of the variable (follower.go). The goroutine ends when it has neither jobs
-// nor watchers.
+// twice or not at all. The watchers share one reader of the variable (guarded_reader.go). The goroutine ends when it has neither
+// jobs nor watchers.
 type variableQueue struct {
 	conn     *Conn
 	variable *variable
@@ -21,7 +21,7 @@ type variableQueue struct {
 	woken    chan struct{}          // capacity 1: signals that there is a job, or that a watcher has stopped
 
 	watchers []*task
-	follower *watcher // nil without watchers
+	reader   *watcher // nil without watchers
 }
 
 // enqueue adds a job to the queue of a variable. The caller holds mu.
@@ -69,19 +69,19 @@ func (q *variableQueue) next() (job func(*variableQueue)) {
 
 // listen runs while no other job is queued. It waits for a change of the variable, or until the queue is woken.
 func (q *variableQueue) listen() {
-	_ = q.notify(q.follower.wait(q.conn.lifetime, q.woken), 0, nil) // The watchers have received the error.
+	_ = q.notify(q.reader.wait(q.conn.lifetime, q.woken), 0, nil) // The watchers have received the error.
 }
 
-// notify sends the changes to the watchers, or ends the watchers with err or with the error of their follower. ack is the id of a
-// write, or 0. whole has the same meaning as in watcher.next.
+// notify sends the changes to the watchers, or ends the watchers with err or with the error of their shared reader. ack is the id
+// of a write, or 0. whole has the same meaning as in watcher.next.
 func (q *variableQueue) notify(err error, ack int64, whole *Update) error {
 	var update Update
 	var changed bool
 	if err == nil {
-		update, changed, err = q.follower.next(q.conn.lifetime, whole)
+		update, changed, err = q.reader.next(q.conn.lifetime, whole)
 	}
 	if err == nil && ack != 0 && !changed { // An update with the ack is sent even without a change.
-		err = q.follower.check(q.conn.lifetime)
+		err = q.reader.check(q.conn.lifetime)
 	}
 
 	if err != nil {
@@ -109,9 +109,9 @@ func (q *variableQueue) endWatchers(err error) {
 		}
 		return ends
 	})
-	if len(q.watchers) == 0 && q.follower != nil {
-		q.follower.close()
-		q.follower = nil
+	if len(q.watchers) == 0 && q.reader != nil {
+		q.reader.close()
+		q.reader = nil
 	}
 }
 
@@ -129,8 +129,8 @@ func (q *variableQueue) watch(t *task) {
 		}
 	}()
 
-	if q.follower == nil {
-		q.follower, err = q.variable.newWatcher(q.conn.lifetime)
+	if q.reader == nil {
+		q.reader, err = q.variable.newWatcher(q.conn.lifetime)
 		if err != nil {
 			return
 		}
@@ -161,7 +161,7 @@ func (q *variableQueue) write(t *task) {
 	defer func() { q.conn.finish(t, nil, err) }()
 
 	err = q.variable.write(t.ctx, t.Request)
-	if err == nil && q.follower != nil {
-		_ = q.notify(q.follower.CatchUp(q.conn.lifetime), t.ID, nil) // The watchers have received the error, and the write has succeeded.
+	if err == nil && q.reader != nil {
+		_ = q.notify(q.reader.CatchUp(q.conn.lifetime), t.ID, nil) // The watchers have received the error, and the write has succeeded.
 	}
 }

@@ -98,6 +98,7 @@ func (v *variable) inheritFromOneOf(value string, replaced iter.Seq[string]) str
 // inheritStored is like inherit, for stored values, which may have several versions. Nothing is inherited from a value whose
 // version is newer than this build's, or from a value that cannot be decoded.
 func inheritStored(t *transcode.Type, value, old string) string {
+	// Present removes the version from a stored encoding, and Stored adds it again. UpTo drops what later versions have added.
 	own, err := t.Present([]byte(value))
 	if err != nil {
 		return value

@@ -109,18 +109,18 @@ func (v *variable) watch(ctx context.Context, emit Emit) error {
 	return err
 }
 
-// watcher is the follower of a jsonCopy.
+// watcher is the guardedReader of a jsonCopy.
 type watcher struct {
-	*follower
+	*guardedReader
 	position string // the position of the last update
 }
 
 func (v *variable) newWatcher(ctx context.Context) (*watcher, error) {
-	f, err := v.follow(ctx, v.jsonCopy())
+	f, err := v.openReader(ctx, v.jsonCopy())
 	if err != nil {
 		return nil, err
 	}
-	return &watcher{follower: f}, nil
+	return &watcher{guardedReader: f}, nil
 }
 
 // next returns all changes since the last call as one update, and whether a reader would notice them. The first update has the

@@ -225,8 +225,8 @@ func (v *view) watch(ctx context.Context, emit Emit) error {
 // watchCounting is like watch, for elements that can have the same JSON. Such elements appear as one, until the last of them is
 // removed. That requires keeping a copy of the view.
 func (v *view) watchCounting(ctx context.Context, emit Emit) error {
-	shown := newContents()
-	defer func() { shown.release() }()
+	rendered := newContents()
+	defer func() { rendered.release() }()
 
 	return v.each(ctx, func(c Change) error {
 		texts, err := v.render(slices.Concat(c.Born, c.Died))
@@ -235,24 +235,24 @@ func (v *view) watchCounting(ctx context.Context, emit Emit) error {
 		}
 
 		if c.Whole {
-			shown.clear()
+			rendered.clear()
 		}
 
 		for _, text := range texts[:len(c.Born)] {
-			shown.add(text, +1)
+			rendered.add(text, +1)
 		}
 
 		for _, text := range texts[len(c.Born):] {
-			shown.add(text, -1)
+			rendered.add(text, -1)
 		}
 
-		if err := shown.charge(v.Data); err != nil {
+		if err := rendered.charge(v.Data); err != nil {
 			return err
 		}
 
-		switch flushed := shown.flush(); {
+		switch flushed := rendered.flush(); {
 		case c.Whole:
-			return emit(shown.whole())
+			return emit(rendered.whole())
 		case flushed != nil:
 			return emit(flushed.update)
 		}
@@ -268,7 +268,7 @@ type page struct {
 	query wire.Query
 }
 
-const nextPrefix, sealedPrefix = "a", "s"
+const plainCursorPrefix, encryptedCursorPrefix = "a", "s"
 
 func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	v, err := d.view(k, r)
@@ -288,8 +288,8 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	// A cursor consists of a one-letter prefix that shows whether it is encrypted, and the last row of the previous page. It comes
 	// from the client, so check that the row decodes and belongs to this group.
 	last, err := base64.RawURLEncoding.DecodeString(r.After[1:])
-	readable := strings.HasPrefix(r.After, nextPrefix)
-	if err == nil && strings.HasPrefix(r.After, sealedPrefix) {
+	readable := strings.HasPrefix(r.After, plainCursorPrefix)
+	if err == nil && strings.HasPrefix(r.After, encryptedCursorPrefix) {
 		if d.Sealer == nil {
 			return nil, Refuse(Unsupported, "this node cannot read the next of a silo's page. Ask a silo, or start again with the first page")
 		}
@@ -338,10 +338,10 @@ func (p *page) next(q wire.Query) (_ string, err error) {
 		return "", nil
 	}
 
-	prefix := nextPrefix
+	prefix := plainCursorPrefix
 	last := q.Entries[len(q.Entries)-1]
 	if p.Sealer != nil && p.kind.Value.HidesFields() {
-		prefix = sealedPrefix
+		prefix = encryptedCursorPrefix
 		last, err = p.Sealer.Seal(p.kind.Name, last)
 	}
 

@@ -122,11 +122,12 @@ func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
 	byRules := false
 	err := g.decide(ctx, access.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
 		a.Variable = access.Variable
-		if g.Rules != nil && !a.Judged {
+		if g.Rules != nil && !a.Judged { // Judged: the rules have already allowed each part of the transaction
 			err = g.Rules.MayAccess(ctx, access)
 		}
 
 		byRules = err != nil
+		// Early means that the body of the request has not arrived yet.
 		if a.Early { // hooks expect to be called once, and with the whole request
 			return err
 		}
@@ -219,8 +220,8 @@ func (g *Guard) decide(ctx context.Context, principal string, evaluate func(cont
 	a.Admits = nil // Data that the nearest replica lacks is not necessarily lost, because another replica may have it.
 	err := evaluate(ctx, a)
 
-	// The first result stands if it allows the request, involved no read from a replica, or is a failure to decide rather than a
-	// refusal.
+	// The first result stands if it allows the request, involved no read from a replica (Doubt is not set), or is a failure to
+	// decide rather than a refusal.
 	a.Admits = admits
 	if err == nil || !a.Doubt.Load() || rules.Undecided(err) || ctx.Err() != nil {
 		return err

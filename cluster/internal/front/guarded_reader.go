@@ -11,7 +11,7 @@ import (
 )
 
 // This file connects one request to the copy of its variable that all readers on the node share (package copies). The copy knows
-// nothing about permissions. So a follower asks the Guard before it starts, before each update that it sends, and every few
+// nothing about permissions. So a guardedReader asks the Guard before it starts, before each update that it sends, and every few
 // seconds.
 
 const (
@@ -120,8 +120,8 @@ func (v *variable) readOnce(ctx context.Context, req copies.Request, maxDirectBy
 	return v.confirmRead(ctx)
 }
 
-// follower reads a shared copy for a watch. Only one goroutine at a time may use it.
-type follower struct {
+// guardedReader reads a shared copy for a watch. Only one goroutine at a time may use it.
+type guardedReader struct {
 	*copies.Reader
 	variable   *variable
 	ticker     *time.Ticker     // nil without a Guard
@@ -130,9 +130,9 @@ type follower struct {
 	hasChecked bool // check has been called
 }
 
-// follow returns a follower of a shared copy that has caught up with the variable's replica.
-func (v *variable) follow(ctx context.Context, req copies.Request) (_ *follower, err error) {
-	f := &follower{variable: v, endWatch: func() {}}
+// openReader returns a guardedReader of a shared copy that has caught up with the variable's replica.
+func (v *variable) openReader(ctx context.Context, req copies.Request) (_ *guardedReader, err error) {
+	f := &guardedReader{variable: v, endWatch: func() {}}
 	set := v.sharedCopies(ctx, &req)
 	if set == nil {
 		set = copies.Private(ctx, v.Engine.Read)
@@ -161,7 +161,7 @@ func (v *variable) follow(ctx context.Context, req copies.Request) (_ *follower,
 	return f, nil
 }
 
-func (f *follower) close() {
+func (f *guardedReader) close() {
 	if f.ticker != nil {
 		f.ticker.Stop()
 	}
@@ -170,7 +170,7 @@ func (f *follower) close() {
 }
 
 // wait returns when the copy may have changed, or interrupt has a value.
-func (f *follower) wait(ctx context.Context, interrupt <-chan struct{}) error {
+func (f *guardedReader) wait(ctx context.Context, interrupt <-chan struct{}) error {
 	select {
 	case <-f.Woken():
 	case <-f.ticks:
@@ -185,7 +185,7 @@ func (f *follower) wait(ctx context.Context, interrupt <-chan struct{}) error {
 // check returns an error if the caller may no longer read. Call it between reading a change and sending it, so that no change is
 // sent that was made after the permission ended. If the rules cannot be evaluated, it retries until the timeout
 // copies.Patience has passed, as a shared copy does.
-func (f *follower) check(ctx context.Context) error {
+func (f *guardedReader) check(ctx context.Context) error {
 	if !f.hasChecked || f.variable.Guard == nil {
 		f.hasChecked = true
 		return f.variable.confirmRead(ctx)
