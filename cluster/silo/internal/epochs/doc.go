@@ -10,9 +10,9 @@
 //
 // A start from copies of the directories is indistinguishable from a restart. So ids change once a silo that has run before
 // begins an epoch: the sequences of new client numbers then begin with the leader's time, and the ids of new threshold crossings of
-// invariants (see Terms) end with the epoch. Sequences stay small while a member runs an earlier release. Client numbers are not
-// skipped here, because replicas of earlier releases could not apply a skip, and each other ledger would have to admit the
-// numbers in between.
+// invariants (see Terms) end with the epoch. While a member runs an earlier release, sequences count up from zero instead. Client
+// numbers are not skipped here, because replicas of earlier releases could not apply a skip, and each other ledger would have to
+// admit the numbers in between.
 //
 // # History markers
 //
@@ -35,8 +35,8 @@
 //     entry that an incarnation appends as the leader. The history is the ledger's record of its epochs and restores.
 //   - A history marker (Mark in the API) identifies the latest state that a reader has seen. A marker of the ledger is an epoch and
 //     a position. A marker of a store's variables is the store, an incarnation and a count of fsyncs.
-//   - The ids of epochs grow with time. Era.After is the last position before an epoch. The history is Resumed once the ledger
-//     may have been rolled back; only then do new ids change.
+//   - The ids of epochs grow with time. Era.After is the last position before an epoch. The field History.Resumed is set once the
+//     ledger may have been rolled back; only then do new ids change.
 //   - A client number is assigned by the ledger. The id of a transaction is such a number and a sequence.
 //   - A threshold crossing occurs when an invariant's variable passes its threshold.
 //   - After a restart, variables are unverified (OnTrial in the API) until they have been compared with the cluster. Then they

@@ -17,25 +17,25 @@ import (
 
 // changeBuffer is a buffer of the latest entries of one replica. It implements commit.Trail.
 type changeBuffer struct {
-	mu      sync.Mutex      // acquired after the ledger's lock
-	base    commit.Point    // the cursor before the first entry
-	entries []records.Entry // all after base; replies share their steps
-	size    int
-	limit   int
-	ticks   []uint64 // the last position at each call of expire
+	mu                sync.Mutex      // acquired after the ledger's lock
+	base              commit.Point    // the cursor before the first entry
+	entries           []records.Entry // all after base; replies share their steps
+	size              int
+	limit             int
+	positionsAtExpire []uint64 // the last position at each call of expire
 }
 
-func (t *changeBuffer) Begin(point commit.Point) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (b *changeBuffer) Begin(point commit.Point) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	t.base = point
-	t.entries = nil
-	t.size = 0
-	t.ticks = nil
+	b.base = point
+	b.entries = nil
+	b.size = 0
+	b.positionsAtExpire = nil
 }
 
-func (t *changeBuffer) Add(point commit.Point, steps []commit.TrailStep) {
+func (b *changeBuffer) Add(point commit.Point, steps []commit.TrailStep) {
 	e := records.Entry{Point: point}
 	for _, source := range steps {
 		step := records.Step{Stage: source.Stage}
@@ -57,49 +57,49 @@ func (t *changeBuffer) Add(point commit.Point, steps []commit.TrailStep) {
 		e.Steps = append(e.Steps, step)
 	}
 
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	t.entries, t.size = append(t.entries, e), t.size+e.Size()
-	t.trim(0)
+	b.entries, b.size = append(b.entries, e), b.size+e.Size()
+	b.trim(0)
 }
 
 // trim drops the entries up to a position, and those over the limit. The caller holds mu.
-func (t *changeBuffer) trim(upTo uint64) {
-	for len(t.entries) > 0 && (t.size > t.limit || t.entries[0].Pos <= upTo) {
-		t.base, t.size = t.entries[0].Point, t.size-t.entries[0].Size()
-		t.entries[0] = records.Entry{}
-		t.entries = t.entries[1:]
+func (b *changeBuffer) trim(upTo uint64) {
+	for len(b.entries) > 0 && (b.size > b.limit || b.entries[0].Pos <= upTo) {
+		b.base, b.size = b.entries[0].Point, b.size-b.entries[0].Size()
+		b.entries[0] = records.Entry{}
+		b.entries = b.entries[1:]
 	}
 }
 
-func (t *changeBuffer) resize(limit int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.limit = limit
-	t.trim(0)
+func (b *changeBuffer) resize(limit int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.limit = limit
+	b.trim(0)
 }
 
 // expire is called periodically. It drops the entries that the buffer already had the given number of calls ago.
-func (t *changeBuffer) expire(calls int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (b *changeBuffer) expire(calls int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	t.ticks = append(t.ticks, t.cursorBefore(len(t.entries)).Pos)
-	if len(t.ticks) > calls {
-		t.trim(t.ticks[0])
-		t.ticks = t.ticks[1:]
+	b.positionsAtExpire = append(b.positionsAtExpire, b.cursorBefore(len(b.entries)).Pos)
+	if len(b.positionsAtExpire) > calls {
+		b.trim(b.positionsAtExpire[0])
+		b.positionsAtExpire = b.positionsAtExpire[1:]
 	}
 }
 
 // erase turns each write of some grains into a deletion, if a deletion of its state follows. All writes keep their positions. It
 // iterates backward, so it sees the deletion first. It copies what it changes, because replies share the steps.
-func (t *changeBuffer) erase(grains map[wire.ID]bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (b *changeBuffer) erase(grains map[wire.ID]bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
 	deleted := map[commit.StateKey]bool{}
-	for i, e := range slices.Backward(t.entries) {
+	for i, e := range slices.Backward(b.entries) {
 		for s, step := range slices.Backward(e.Steps) {
 			for n, w := range slices.Backward(step.Writes) {
 				switch key := w.StateKey(); {
@@ -107,12 +107,12 @@ func (t *changeBuffer) erase(grains map[wire.ID]bool) {
 				case w.Deleted:
 					deleted[key] = true
 				case deleted[key]:
-					steps := slices.Clone(t.entries[i].Steps)
+					steps := slices.Clone(b.entries[i].Steps)
 					steps[s].Writes = slices.Clone(steps[s].Writes)
 					steps[s].Writes[n].Value = nil
 					steps[s].Writes[n].Deleted = true
-					t.entries[i].Steps = steps
-					t.size = t.size - len(w.Value)
+					b.entries[i].Steps = steps
+					b.size = b.size - len(w.Value)
 				}
 			}
 		}
@@ -120,35 +120,35 @@ func (t *changeBuffer) erase(grains map[wire.ID]bool) {
 }
 
 // cursorBefore returns the cursor just before the entry with the given index. The caller holds mu.
-func (t *changeBuffer) cursorBefore(index int) commit.Point {
+func (b *changeBuffer) cursorBefore(index int) commit.Point {
 	if index == 0 {
-		return t.base
+		return b.base
 	}
-	return t.entries[index-1].Point
+	return b.entries[index-1].Point
 }
 
-func (t *changeBuffer) end() commit.Point {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.cursorBefore(len(t.entries))
+func (b *changeBuffer) end() commit.Point {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.cursorBefore(len(b.entries))
 }
 
 // page returns the first entries after a cursor. It returns false if the buffer does not contain that cursor.
-func (t *changeBuffer) page(after commit.Point) (_ []records.Entry, reached commit.Point, ok bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (b *changeBuffer) page(after commit.Point) (_ []records.Entry, reached commit.Point, ok bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	start := sort.Search(len(t.entries), func(i int) bool { return t.entries[i].Pos > after.Pos })
-	if t.cursorBefore(start) != after {
+	start := sort.Search(len(b.entries), func(i int) bool { return b.entries[i].Pos > after.Pos })
+	if b.cursorBefore(start) != after {
 		return nil, after, false
 	}
 
 	end := start
-	for remainingBytes := records.FeedPage; remainingBytes > 0 && end < len(t.entries); end++ {
-		remainingBytes -= t.entries[end].Size()
+	for remainingBytes := records.FeedPage; remainingBytes > 0 && end < len(b.entries); end++ {
+		remainingBytes -= b.entries[end].Size()
 	}
 
-	return slices.Clone(t.entries[start:end]), t.cursorBefore(end), true
+	return slices.Clone(b.entries[start:end]), b.cursorBefore(end), true
 }
 
 // filterByKinds leaves out what a reader of the given kinds does not need. The reader needs every step of a transaction that

@@ -65,7 +65,7 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 		return reply, nil
 	}
 
-	r, t := s.keepBuffers(q.Ledger)
+	r, buffer := s.keepBuffers(q.Ledger)
 	switch {
 	case q.Op == records.FeedKeep:
 		return reply, nil
@@ -84,10 +84,10 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 	switch q.Op {
 	case records.FeedBegin:
 		_, err := s.catchUp(ctx, r, false)
-		reply.Reached = t.end()
+		reply.Reached = buffer.end()
 		return reply, err
 	case records.FeedRead:
-		return reply, s.readBuffer(ctx, r, t, q, reply)
+		return reply, s.readBuffer(ctx, r, buffer, q, reply)
 	case records.FeedCopy:
 		return reply, copyPage(ctx, r, q, reply)
 	}
@@ -98,7 +98,7 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 // readBuffer answers records.FeedRead with a page of the entries after q.After. It first waits for the position q.Until. If that
 // is 0, it catches up, and tells the reader which position that was. The reply has Lost set if the buffer does not contain
 // q.After.
-func (s *Feeds) readBuffer(ctx context.Context, r *ledgers.Replica, t *changeBuffer, q records.FeedRequest, reply *records.FeedReply) (err error) {
+func (s *Feeds) readBuffer(ctx context.Context, r *ledgers.Replica, buffer *changeBuffer, q records.FeedRequest, reply *records.FeedReply) (err error) {
 	reply.Until = q.Until
 	if q.Until == 0 {
 		reply.Until, err = s.catchUp(ctx, r, q.Settled)
@@ -110,7 +110,7 @@ func (s *Feeds) readBuffer(ctx context.Context, r *ledgers.Replica, t *changeBuf
 		return err
 	}
 
-	entries, reached, ok := t.page(q.After)
+	entries, reached, ok := buffer.page(q.After)
 	reply.Entries = filterByKinds(entries, q.Kinds)
 	reply.Reached = reached
 	reply.Lost = !ok
@@ -118,14 +118,14 @@ func (s *Feeds) readBuffer(ctx context.Context, r *ledgers.Replica, t *changeBuf
 	return nil
 }
 
-// catchUp waits until a replica has everything that is committed now, and returns its position. With settled it also waits until
-// the prepares that the replica has now are finished.
-func (s *Feeds) catchUp(ctx context.Context, r *ledgers.Replica, settled bool) (uint64, error) {
+// catchUp waits until a replica has everything that is committed now, and returns its position. With awaitPrepares it also waits
+// until the prepares that the replica has now are finished.
+func (s *Feeds) catchUp(ctx context.Context, r *ledgers.Replica, awaitPrepares bool) (uint64, error) {
 	pos, err := s.Blocks.Position(ctx, r.Number)
 	if err == nil {
 		err = awaitPosition(ctx, r, pos)
 	}
-	if err == nil && settled {
+	if err == nil && awaitPrepares {
 		err = r.Ledger.AwaitPrepared(ctx)
 	}
 
@@ -196,17 +196,17 @@ func (s *Feeds) keepBuffers(number int) (replica *ledgers.Replica, replicaBuffer
 
 	limit := max(totalBufferBytes/len(all), minBufferBytes)
 	for _, r := range all {
-		t := s.buffers[r.Ledger]
-		if t == nil {
-			t = &changeBuffer{limit: limit}
-			s.buffers[r.Ledger] = t
-			r.Ledger.SetTrail(t)
+		buffer := s.buffers[r.Ledger]
+		if buffer == nil {
+			buffer = &changeBuffer{limit: limit}
+			s.buffers[r.Ledger] = buffer
+			r.Ledger.SetTrail(buffer)
 		}
 
-		t.resize(limit)
+		buffer.resize(limit)
 		if r.Number == number {
 			replica = r
-			replicaBuffer = t
+			replicaBuffer = buffer
 		}
 	}
 
@@ -223,8 +223,8 @@ func (s *Feeds) Erase(grains []wire.ID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, t := range s.buffers {
-		t.erase(erased)
+	for _, buffer := range s.buffers {
+		buffer.erase(erased)
 	}
 }
 
@@ -234,19 +234,19 @@ func (s *Feeds) expireEntries() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	isRead := time.Since(s.lastRead) < retentionMinutes*time.Minute
-	for ledger, t := range s.buffers {
-		t.expire(retentionMinutes)
-		if !isRead {
+	hasReader := time.Since(s.lastRead) < retentionMinutes*time.Minute
+	for ledger, buffer := range s.buffers {
+		buffer.expire(retentionMinutes)
+		if !hasReader {
 			ledger.SetTrail(nil)
 		}
 	}
 
-	if !isRead {
+	if !hasReader {
 		s.buffers = nil
 	}
 
-	return isRead
+	return hasReader
 }
 
 // notifyOthers makes all silos keep buffers.

@@ -22,8 +22,8 @@ const (
 	reserveDivisor, maxReserve = 20, 1 << 30
 )
 
-// Directory is a seam.Provider. Each name is the path of a file below Path. Put and Delete fail if the folder of that file is
-// missing, because its mount may have gone.
+// Directory is a seam.Provider. Each object name is the path of a file below Path. Put and Delete fail if the folder of that file
+// is missing, because its mount may have gone.
 type Directory struct {
 	FS   disk.FS
 	Path string
@@ -110,7 +110,7 @@ func (d *Directory) writeChunk(f disk.File, content io.Reader, buffer []byte) (i
 	return io.CopyBuffer(struct{ io.Writer }{f}, io.LimitReader(content, writeBytes), buffer)
 }
 
-// link stores the durable file at sourcePath under a name, by a hard link. That requires both to be on one disk.
+// link stores the durable file at sourcePath under an object name, by a hard link. That requires both to be on one disk.
 func (d *Directory) link(ctx context.Context, sourcePath, name string) error {
 	if !disk.IsOS(d.FS) {
 		return errors.ErrUnsupported

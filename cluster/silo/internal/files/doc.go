@@ -11,8 +11,8 @@
 // The [glossary] defines the common terms. This package also uses these:
 //   - A store is a declared file store, a seam.Store. Only Self.Store is the silo's data directory.
 //   - Package seam has the interfaces between package grains/files and a silo.
-//   - A name is the object key that identifies the contents of one file at the provider. At the provider, the cluster's id is its
-//     folder.
+//   - An object name (object key) identifies the contents of one file at the provider. There, each object is in a folder that is
+//     named after the cluster's id.
 //   - The marker is a small object at the provider, whose name the ledger keeps. A provider without it lacks the cluster's files.
 //   - To sweep is to remove the contents that no longer belong to any file (garbage collection). One silo does it for the
 //     cluster.

@@ -29,7 +29,7 @@ var Version = view.Pair{Name: "files", Value: "1"}
 
 const (
 	sweepEvery = time.Minute
-	// requestTimeout is how long another silo may take to report which names it uses, and the provider to return its marker.
+	// requestTimeout is how long another silo may take to report which object names it uses, and the provider to return its marker.
 	requestTimeout = 5 * time.Second
 )
 
@@ -50,7 +50,7 @@ type Files struct {
 	Host seam.Host
 	// Storage holds the contents of this cluster's files.
 	Storage *Storage
-	// BackingUp reports whether this silo has captured a backup. Set it before Serve is called.
+	// BackingUp reports whether this silo holds snapshots for a backup. Set it before Serve is called.
 	BackingUp func() bool
 }
 
@@ -132,7 +132,7 @@ func (s *Files) hostingSilos() []view.Member {
 	return slices.DeleteFunc(live, func(m view.Member) bool { return versions.Setting(m, Version.Name) == "" })
 }
 
-// inUse is seam.Silo.InUse. It asks all silos with a store which of the names they still use, so that those contents are not
+// inUse is seam.Silo.InUse. It asks all silos with a store which of the object names they still use, so that those contents are not
 // removed.
 func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -164,7 +164,7 @@ func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
 	return used, err
 }
 
-// usedHere returns those of the names that this silo uses. While it has captured a backup, that is all of them.
+// usedHere returns those of the object names that this silo uses. While it holds snapshots for a backup, that is all of them.
 func (s *Files) usedHere(names []string) []string {
 	switch {
 	case s.BackingUp():

@@ -32,22 +32,22 @@ func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) 
 		return remaining, nil
 	}
 
-	tags := map[string]string{}
+	objectNames := map[string]string{}
 	var decodeErr error
 	err := s.scan(ctx, store, func(key string, value []byte) {
 		r, err := seam.DecodeRecord(value)
 		decodeErr = cmp.Or(decodeErr, err)
 		if isOwner[r.Owner] {
-			tags[key] = r.Name
+			objectNames[key] = r.Name
 		}
 	})
 	if err := cmp.Or(err, decodeErr); err != nil {
 		return nil, err
 	}
 
-	for key, tag := range tags {
+	for key, objectName := range objectNames {
 		// Another user may have replaced the file since the scan.
-		err := s.Host.Delete(ctx, wire.NewID(store, key), func(currentName string) bool { return currentName == tag })
+		err := s.Host.Delete(ctx, wire.NewID(store, key), func(currentName string) bool { return currentName == objectName })
 		if err != nil && !errors.Is(err, seam.ErrChanged) {
 			return nil, err
 		}

@@ -18,8 +18,8 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Storage wraps the provider that stores the contents of files. It puts the cluster's id before each name, and checks the marker
-// before it uses the provider. So a silo with a wrong Config.Files fails, and does not mistake missing contents for deleted
+// Storage wraps the provider that stores the contents of files. It puts the cluster's id before each object name, and checks the
+// marker before it uses the provider. So a silo with a wrong Config.Files fails, and does not mistake missing contents for deleted
 // files. Its methods as a seam.Provider are in transfer.go.
 
 // markerKey is the record with the full name of the cluster's marker: a small object that is stored before the first file. A
@@ -101,7 +101,7 @@ func (s *Storage) ensureMarker(ctx context.Context) error {
 	return err
 }
 
-// ping reads the marker, and returns an [*Elsewhere] if the provider lacks it. Without a marker it asks for a random name,
+// ping reads the marker, and returns an [*Elsewhere] if the provider lacks it. Without a marker it asks for a random object name,
 // only to see whether the provider answers.
 func (s *Storage) ping(ctx context.Context) error {
 	// A restored cluster gets its own marker here.
@@ -133,7 +133,7 @@ func (s *Storage) check(ctx context.Context) error {
 	return s.timeouts.run(ctx, requestTimeout, func(w *watchdog) error { return s.ping(w) })
 }
 
-// withProviderName calls use with the full name that the contents have at the provider. It returns an [*Elsewhere] if the
+// withProviderName calls use with the full object name that the contents have at the provider. It returns an [*Elsewhere] if the
 // provider lacks the marker. The caller has checked the name with seam.CheckName.
 func (s *Storage) withProviderName(ctx context.Context, name string, use func(name string) error) error {
 	if !s.markerFound.Load() {

@@ -44,14 +44,14 @@ type watchdog struct {
 // limit. So the status also shows the stalls of clients that give up early.
 func (t *timeouts) watch(ctx context.Context, limit time.Duration) *watchdog {
 	ctx, cancel := context.WithCancelCause(ctx)
-	note := func() {
+	recordStall := func() {
 		if ctx.Err() == nil {
 			t.stalls.NoteFor(errStalled, stallWarningTime)
 		}
 	}
 
-	return &watchdog{ctx, cancel, limit, time.AfterFunc(limit/2, note), time.AfterFunc(limit, func() {
-		note()
+	return &watchdog{ctx, cancel, limit, time.AfterFunc(limit/2, recordStall), time.AfterFunc(limit, func() {
+		recordStall()
 		cancel(errStalled)
 	})}
 }

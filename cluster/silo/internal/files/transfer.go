@@ -14,7 +14,7 @@ import (
 )
 
 // This file moves bytes to and from the provider. A read that is interrupted or stalls resumes at its offset, which is safe
-// because the contents under a name never change. An upload is repeated only until the provider reads its first byte: the content
+// because the contents of an object never change. An upload is repeated only until the provider reads its first byte: the content
 // is a stream, so from then on only the provider can resend a part.
 
 const (
@@ -162,8 +162,8 @@ func (d download) Close() error {
 // ErrUnreadable means that the provider works, but keeps failing for the contents of one file.
 var ErrUnreadable = errors.New("the storage works, but cannot read the file")
 
-// BackUp writes the bytes of a name to a backup. The error matches fs.ErrNotExist or [ErrUnreadable] if only those bytes are
-// affected. A provider that was abandoned may still write after BackUp has returned, so dest should be a pipe.
+// BackUp writes the bytes of the named object to a backup. The error matches fs.ErrNotExist or [ErrUnreadable] if only those bytes
+// are affected. A provider that was abandoned may still write after BackUp has returned, so dest should be a pipe.
 func (s *Storage) BackUp(ctx context.Context, dest io.Writer, name string) error {
 	if err := seam.CheckName(name); err != nil {
 		return err
@@ -177,8 +177,8 @@ func (s *Storage) BackUp(ctx context.Context, dest io.Writer, name string) error
 	return err
 }
 
-// copy writes the contents under a name to dest, starting at offset. It fails after the time limit without progress, or after the
-// given number of attempts without progress.
+// copy writes the contents of the named object to dest, starting at offset. It fails after the time limit without progress, or
+// after the given number of attempts without progress.
 func (s *Storage) copy(ctx context.Context, dest io.Writer, name string, offset int64, limit time.Duration, attempts int) error {
 	buffer := make([]byte, readAhead)
 	return s.timeouts.run(ctx, limit, func(transfer *watchdog) error {

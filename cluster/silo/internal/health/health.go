@@ -28,7 +28,7 @@ const (
 )
 
 // Health collects the status that the background work of an incarnation reports. Reports, the dashboard, the log and metrics show
-// it. /healthz and /readyz do not, because restarting a silo, or taking it out of service, fixes neither a handler nor a
+// it. /healthz and /readyz do not, because restarting a silo, or taking it out of service, does not fix a failing handler or
 // database.
 type Health struct {
 	life *lifetime.Life
@@ -120,7 +120,7 @@ type warningLog struct {
 	lastLogged map[trouble.ID]time.Time // when each warning was last logged; its end is still to be logged
 }
 
-// logChanges logs the current warnings that are new, or due for a reminder, and then those that have ended. Each of the two
+// logChanges logs the current warnings that are new, or due to be logged again, and then those that have ended. Each of the two
 // groups gets maxLinesPerCheck lines, and the rest waits for the next call.
 func (l *warningLog) logChanges(all []trouble.Trouble) {
 	previous := l.lastLogged

@@ -9,10 +9,10 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - The backfill is the background work that converts stored values to a new version, or moves them to another provider.
-//   - A view.Row describes one slot in the membership table, together with its holder. Sealing a slot keeps new work from
-//     starting in it, because the slot is moving. The slot is drained once its work has ended. A pin is work that runs elsewhere,
-//     but that the seal waits for. Before it is sealed, a slot winds down: it serves calls, but starts no background work
-//     (winddown.go).
+//   - A view.Row describes one slot in the membership table, together with its holder. A view.Place identifies a slot. Sealing a
+//     slot keeps new work from starting in it, because the slot is moving. The slot is drained once its work has ended. A pin is
+//     work that runs elsewhere, but that the seal waits for. Before it is sealed, a slot winds down: it serves calls, but starts
+//     no background work (winddown.go).
 //   - A view.Standing is a snapshot of what this silo may currently serve: its slots and its lease. A view.Grant is the silo's
 //     ownership of one slot, with its fencing token.
 //   - An attempt is one run of a transaction's atomic block. A notification (link.Notice) is a message about an attempt, sent

@@ -46,7 +46,7 @@ func (p *pins) add(g view.Grant, stop func(), busy func() bool) (release func())
 	}
 }
 
-func (p *pins) byPlace(table *view.Table) map[view.Place][]*pin {
+func (p *pins) bySlot(table *view.Table) map[view.Place][]*pin {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -86,10 +86,10 @@ func awaitPins(ctx context.Context, pinned []*pin) {
 // sealPins calls drained for the slots without pins before it returns. It calls drained for each remaining slot once that slot's
 // pins are released, or when grace ends.
 func (s *Hosts) sealPins(grace context.Context, rows []view.Row, drained func([]view.Row)) {
-	pinsByPlace := s.pins.byPlace(s.Membership.Standing().Table())
+	pinsBySlot := s.pins.bySlot(s.Membership.Standing().Table())
 	var unpinned []view.Row
 	for _, r := range rows {
-		pinned := pinsByPlace[r.Place]
+		pinned := pinsBySlot[r.Place]
 		if len(pinned) == 0 {
 			unpinned = append(unpinned, r)
 			continue

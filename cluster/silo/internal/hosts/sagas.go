@@ -19,7 +19,7 @@ type saga interface {
 	ExamineRuns(context.Context, wire.Engine, *wire.Findings) error
 	ExamineLimits(*wire.Findings)
 	RunsView() string
-	AnswerRuns(q *wire.Query, maxBytes int, read func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error)) error
+	AnswerRuns(q *wire.Query, maxBytes int, read func(wanted func(string) bool, order int64, id string, each func(id, summary string)) (int, bool, error)) error
 }
 
 // sagasOf returns the sagas among kinds, keyed by view name.
@@ -53,7 +53,7 @@ func (s sagaViews) Follow(ctx context.Context, node string) (wire.Followed, erro
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 
-	return nil, runs.AnswerRuns(q, s.MaxMessage/2, func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error) {
+	return nil, runs.AnswerRuns(q, s.MaxMessage/2, func(wanted func(string) bool, order int64, id string, each func(id, summary string)) (int, bool, error) {
 		listQuery := commit.ListQuery{Kind: txn.SagaPrefix + runs.SagaName(), State: records.RunState, Order: order, Key: id, Size: q.Size}
 		page, total, err := s.Leaders.List(ctx, listQuery, wanted)
 		for _, run := range page.States {

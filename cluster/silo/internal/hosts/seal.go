@@ -56,22 +56,22 @@ const busyChecks, busyCheckInterval = 20, 5 * time.Millisecond
 
 // Rest pauses the given slots until end is called, and returns the slots that stay busy. It extends the grain host's Rest: a slot
 // also counts as busy if actions or pinned calls are in progress in it at every check.
-func (s *Hosts) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
-	working := slices.Clone(places)
+func (s *Hosts) Rest(ctx context.Context, slots []view.Place) (busy []view.Place, end func()) {
+	working := slices.Clone(slots)
 	for range busyChecks {
-		acting := s.Flows.Acting()
-		pinned := s.pins.byPlace(s.Membership.Standing().Table())
-		working = slices.DeleteFunc(working, func(place view.Place) bool {
-			return !acting[place] && !slices.ContainsFunc(pinned[place], func(p *pin) bool { return p.busy == nil || p.busy() })
+		runsActions := s.Flows.Acting()
+		pinned := s.pins.bySlot(s.Membership.Standing().Table())
+		working = slices.DeleteFunc(working, func(slot view.Place) bool {
+			return !runsActions[slot] && !slices.ContainsFunc(pinned[slot], func(p *pin) bool { return p.busy == nil || p.busy() })
 		})
 		if len(working) == 0 || !backoff.Sleep(ctx, busyCheckInterval) {
 			break
 		}
 	}
-	busy, resume := s.Grains.Rest(ctx, slices.DeleteFunc(slices.Clone(places), func(place view.Place) bool { return slices.Contains(working, place) }))
+	busy, resume := s.Grains.Rest(ctx, slices.DeleteFunc(slices.Clone(slots), func(slot view.Place) bool { return slices.Contains(working, slot) }))
 
 	return append(busy, working...), func() {
-		s.awaitSeals(places) // a call that began before the seal might be slow, and delay its slot
+		s.awaitSeals(slots) // a call that began before the seal might be slow, and delay its slot
 		resume()
 	}
 }
@@ -111,7 +111,7 @@ func (s *Hosts) Finish(ctx context.Context) {
 	defer wg.Wait()
 
 	wg.Go(func() { s.Flows.FinishActions(waitCtx) })
-	for _, pinned := range s.pins.byPlace(s.Membership.Standing().Table()) {
+	for _, pinned := range s.pins.bySlot(s.Membership.Standing().Table()) {
 		wg.Go(func() { awaitPins(waitCtx, pinned) })
 	}
 

@@ -29,7 +29,7 @@ func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 		defer cancel()
 
 		busyGrains := s.Grains.WindDown(rows)
-		pinned := s.pins.byPlace(s.Membership.Standing().Table())
+		pinned := s.pins.bySlot(s.Membership.Standing().Table())
 		for _, row := range rows {
 			stopPins(pinned[row.Place])
 		}
@@ -38,11 +38,11 @@ func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 		remaining := rows
 		for delay := minCheckDelay; len(remaining)+len(closing) > 0 && s.Life.Err() == nil; delay = backoff.Next(delay, maxCheckDelay) {
 			working := busyGrains()
-			acting := s.Flows.Acting()
+			runsActions := s.Flows.Acting()
 
 			var ready, busy []view.Row
 			for _, row := range remaining {
-				hasWork := working[row.Place] || acting[row.Place] || slices.ContainsFunc(pinned[row.Place], (*pin).isHeld)
+				hasWork := working[row.Place] || runsActions[row.Place] || slices.ContainsFunc(pinned[row.Place], (*pin).isHeld)
 				if hasWork && waitCtx.Err() == nil {
 					busy = append(busy, row)
 					continue
@@ -159,10 +159,10 @@ func (s *Hosts) isMoving(id wire.ID) bool {
 const maxSealWait = 250 * time.Millisecond
 
 // awaitSeals waits briefly while one of the slots is winding down.
-func (s *Hosts) awaitSeals(places []view.Place) {
+func (s *Hosts) awaitSeals(slots []view.Place) {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), maxSealWait)
 	defer cancel()
 
-	for slices.ContainsFunc(places, s.Membership.Standing().WindsDown) && backoff.Sleep(ctx, minCheckDelay) {
+	for slices.ContainsFunc(slots, s.Membership.Standing().WindsDown) && backoff.Sleep(ctx, minCheckDelay) {
 	}
 }

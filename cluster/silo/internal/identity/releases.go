@@ -105,9 +105,9 @@ func (c *releaseCheck) refuse(err error) error {
 // silos met so far run this release or a later one. That is the case after all silos were stopped. Silos of the previous release
 // are then refused too, until no such member is left.
 //
-// Call it after the logs have been replayed. hasCopy reports whether a store has a replica of ledger 0.
-func (s *Self) CheckUpgrade(hasCopy func(view.SiloID) bool) error {
-	return s.releases.checkMembers(func() string { return findOldMember(s.Views.Current(), s.ID, hasCopy) })
+// Call it after the logs have been replayed. hasReplica reports whether a store has a replica of ledger 0.
+func (s *Self) CheckUpgrade(hasReplica func(view.SiloID) bool) error {
+	return s.releases.checkMembers(func() string { return findOldMember(s.Views.Current(), s.ID, hasReplica) })
 }
 
 func (c *releaseCheck) checkMembers(oldMember func() string) error {
@@ -128,10 +128,10 @@ func (c *releaseCheck) checkMembers(oldMember func() string) error {
 
 // findOldMember returns the address of a member that last ran a release older than the previous one and may come back, or "". It
 // prefers another member to self, which makes the error clearer.
-func findOldMember(t *view.Table, self view.SiloID, hasCopy func(view.SiloID) bool) (addr string) {
+func findOldMember(t *view.Table, self view.SiloID, hasReplica func(view.SiloID) bool) (addr string) {
 	for _, m := range t.Members {
 		isOld := m.Format() < view.Oldest || slices.Contains(m.Versions, release04Marker)
-		mayReturn := m.Alive() || m.Voter || hasCopy(m.ID)
+		mayReturn := m.Alive() || m.Voter || hasReplica(m.ID)
 		if isOld && mayReturn && (addr == "" || m.ID != self) {
 			addr = m.Addr
 		}

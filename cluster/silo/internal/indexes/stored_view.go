@@ -20,9 +20,9 @@ import (
 // rows, and query.go reads them.
 
 // Each constant that ends in Row is the first byte of a row's key. Its comment shows the rest of the key and, after the colon,
-// the value. Groups and grain keys are prefixed with their lengths. Increment layout whenever the format of any row changes.
+// the value. Groups and grain keys are prefixed with their lengths. Increment layoutVersion whenever the format of any row changes.
 const (
-	layout = 1
+	layoutVersion = 1
 
 	builtRow       = "b" // the scan of the states has ended
 	countRow       = "c" // group: its size in decimal
@@ -67,7 +67,7 @@ func storedViewsOf(kinds map[string]wire.Kind, copies *Copies) map[string]*store
 
 		o.index = copies.inLedger(o.index)
 		o.node, _ = graph.Node(name)
-		code := fmt.Sprintln(layout, cmp.Or(o.node.Code, o.node.Fingerprint), o.index.Grain, o.index.State)
+		code := fmt.Sprintln(layoutVersion, cmp.Or(o.node.Code, o.node.Fingerprint), o.index.Grain, o.index.State)
 		o.id = strconv.FormatUint(xxh3.HashString(code), 36)
 		all[name] = o
 	}

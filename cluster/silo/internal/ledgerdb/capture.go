@@ -9,18 +9,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A capture shows the states as of one moment, while the ledger keeps changing. It consists of a snapshot of pebble, and the
-// changes that pebble did not have yet. The newest generation is still mutable, so the capture holds a copy-on-write clone of its
-// changed keys, and receives each entry that the generation replaces. scan.go merges these sources.
+// A store snapshot shows the states as of one moment, while the ledger keeps changing. It consists of a snapshot of pebble, and the
+// changes that pebble did not have yet. The newest generation is still mutable, so the store snapshot holds a copy-on-write clone
+// of its changed keys, and receives each entry that the generation replaces. scan.go merges these sources.
 
-// captured implements commit.Captured. The ledger is locked while a capture is created, so creating one copies nothing.
-type captured struct {
+// storeSnapshot implements commit.Captured. The ledger is locked while a store snapshot is created, so creating one copies nothing.
+type storeSnapshot struct {
 	pebblePart
 	keyRange  commit.Range
 	unwritten []unwrittenChanges // the newest first
 }
 
-// unwrittenChanges holds the changes of one generation at the moment of a capture.
+// unwrittenChanges holds the changes of one generation at the moment of a store snapshot.
 type unwrittenChanges struct {
 	*generation
 	keys     *keyTree
@@ -33,9 +33,9 @@ func (s *store) Capture(r commit.Range) commit.Captured {
 	defer s.mu.Unlock()
 
 	newest := s.cache[0]
-	c := &captured{pebblePart: s.pebblePart(), keyRange: r}
+	c := &storeSnapshot{pebblePart: s.pebblePart(), keyRange: r}
 	c.unwritten = []unwrittenChanges{{newest, newest.dirty.Clone(), map[commit.StateKey]entry{}}}
-	newest.captures = append(newest.captures, c)
+	newest.storeSnapshots = append(newest.storeSnapshots, c)
 
 	for _, g := range s.cache[1 : 1+s.unwritten] {
 		c.unwritten = append(c.unwritten, unwrittenChanges{generation: g, keys: g.dirty})
@@ -45,7 +45,7 @@ func (s *store) Capture(r commit.Range) commit.Captured {
 }
 
 // preserve saves the old value of a dirty entry that is about to change. The caller must hold the store's lock.
-func (c *captured) preserve(k commit.StateKey, old entry) {
+func (c *storeSnapshot) preserve(k commit.StateKey, old entry) {
 	replaced := c.unwritten[0].replaced
 	if _, known := replaced[k]; !known {
 		replaced[k] = old
@@ -53,7 +53,7 @@ func (c *captured) preserve(k commit.StateKey, old entry) {
 }
 
 // changes reads one generation in key order, and skips the keys outside the range.
-func (c *captured) changes(u unwrittenChanges) source[change] {
+func (c *storeSnapshot) changes(u unwrittenChanges) source[change] {
 	lowerBound := btreemap.Min[commit.StateKey]()
 	return func() (change, bool) {
 		for {
@@ -62,7 +62,7 @@ func (c *captured) changes(u unwrittenChanges) source[change] {
 			case !ok:
 				return change{}, false
 			case c.keyRange.Kinds != nil && !c.keyRange.Kinds(kind):
-				lowerBound = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind+zero, "")})
+				lowerBound = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind+zeroByte, "")})
 			case k.Grain.Key() < c.keyRange.From:
 				lowerBound = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind, c.keyRange.From)})
 			default:
@@ -85,9 +85,9 @@ func firstKey(keys *keyTree, from btreemap.LowerBound[commit.StateKey]) (first c
 	return first, ok
 }
 
-// entry returns the entry that a key from u.keys had at the moment of the capture.
-func (c *captured) entry(u unwrittenChanges, k commit.StateKey) entry {
-	if u.replaced == nil { // the generation was already sealed at the capture
+// entry returns the entry that a key from u.keys had at the moment of the snapshot.
+func (c *storeSnapshot) entry(u unwrittenChanges, k commit.StateKey) entry {
+	if u.replaced == nil { // the generation was already sealed when the snapshot was taken
 		return u.entries[k]
 	}
 
@@ -102,10 +102,10 @@ func (c *captured) entry(u unwrittenChanges, k commit.StateKey) entry {
 }
 
 // Release implements commit.Captured.
-func (c *captured) Release() {
+func (c *storeSnapshot) Release() {
 	c.store.mu.Lock()
 	newest := c.unwritten[0]
-	newest.captures = slices.DeleteFunc(newest.captures, func(other *captured) bool { return other == c })
+	newest.storeSnapshots = slices.DeleteFunc(newest.storeSnapshots, func(other *storeSnapshot) bool { return other == c })
 	c.store.mu.Unlock()
 	c.pebblePart.Release()
 }

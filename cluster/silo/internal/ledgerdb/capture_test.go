@@ -48,7 +48,7 @@ func TestACaptureHoldsUpNoWrite(t *testing.T) {
 		c.Release()
 		require.Equal(t, want, got)
 		s.Capture(commit.Range{}).Release()
-		require.Empty(t, s.cache[0].captures)
+		require.Empty(t, s.cache[0].storeSnapshots)
 	}
 }
 

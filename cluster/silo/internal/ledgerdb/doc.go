@@ -42,9 +42,9 @@
 //     directory.
 //   - A generation is one map of the cache. Sealing a generation makes it immutable, and schedules it to be written to pebble.
 //   - A row is a key-value pair that the ledger keeps next to its states: for sorted lists, stored views, or the region log.
-//   - A table is the set of keys with the same first byte (keys.go). A pebble table (sstable) is one of pebble's immutable files.
-//   - A capture is a read-only view of a store as of one moment. A checkpoint is a directory with pebble's files as of one
-//     moment.
+//   - A table is the set of keys with the same first byte (keys.go). An sstable is one of pebble's immutable files.
+//   - A store snapshot (commit.Captured) is a read-only view of a store as of one moment, and not a snapshot of the Raft log. A
+//     checkpoint is a directory with pebble's files as of one moment.
 //   - A scratch store belongs to a temporary ledger, such as those in which a backup merges the ledgers.
 //   - A state is one stored field of a grain. Its commit.StateKey consists of the grain's kind and key, and a number.
 //   - The cache of a store (store.cache) has the newest generation at index 0. Only that generation accepts changes. The next

@@ -18,11 +18,10 @@ import (
 )
 
 // This file contains a store's pebble operations: opening it, writing a sealed generation, and taking checkpoints. Only the
-// goroutine of writeSealed calls write. Nothing here has to be synced, because the database is only a working copy. In this file,
-// a table is one of pebble's files (an sstable), except in changesByTable.
+// goroutine of writeSealed calls write. Nothing here has to be synced, because the database is only a working copy.
 
-// tableFormat is part of the stored format, and silos send each other tables. A newer one requires a new view.Format.
-const tableFormat = pebble.FormatValueSeparation
+// sstableFormat is part of the stored format, and silos send each other sstables. A newer one requires a new view.Format.
+const sstableFormat = pebble.FormatValueSeparation
 
 // openDB creates the database: an empty one, or one with the files of a checkpoint.
 func (s *store) openDB(checkpoint string) (err error) {
@@ -42,7 +41,7 @@ func (s *store) openDB(checkpoint string) (err error) {
 	}
 
 	options := &pebble.Options{
-		FS: s.files, Cache: blockCache(s.stores), Logger: pebbleLogger{s}, FormatMajorVersion: tableFormat,
+		FS: s.files, Cache: blockCache(s.stores), Logger: pebbleLogger{s}, FormatMajorVersion: sstableFormat,
 		DisableWAL:          true,
 		ErrorIfNotExists:    checkpoint != "",
 		MemTableSize:        uint64(min(max(s.stores.generationBytes.Load()/5, 256<<10), 8<<20)), // pebble takes memtables from the block cache
@@ -52,7 +51,7 @@ func (s *store) openDB(checkpoint string) (err error) {
 			BackgroundError: s.fail,
 			FlushEnd:        func(pebble.FlushInfo) { s.flushed.Store(true) },
 		},
-		L0StopWritesThreshold: 1 << 20, // see maxUnmergedTables
+		L0StopWritesThreshold: 1 << 20, // see maxUncompactedSSTables
 	}
 
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // the other levels follow
@@ -68,7 +67,7 @@ func (s *store) openDB(checkpoint string) (err error) {
 	return pebblefs.Explain(err)
 }
 
-// link shares the tables of a checkpoint, which pebble never changes, and copies its other files.
+// link shares the sstables of a checkpoint, which pebble never changes, and copies its other files.
 func (s *store) link(checkpoint string) error {
 	names, err := s.fs.List(checkpoint)
 	if err != nil {
@@ -118,14 +117,14 @@ func read(db *pebble.DB, k commit.StateKey) (e entry, err error) {
 // batchBytes is well below the size of pebble's memtable. A larger batch would become a file by itself.
 const batchBytes = 64 << 10
 
-// maxUnmergedTables is how many uncompacted tables a read may have to search. At that limit, writes wait for a compaction. They
-// do not wait inside pebble, which would never return if the compaction failed.
-const maxUnmergedTables = 20
+// maxUncompactedSSTables is how many uncompacted sstables a read may have to search. At that limit, writes wait for a compaction.
+// They do not wait inside pebble, which would never return if the compaction failed.
+const maxUncompactedSSTables = 20
 
-// awaitCompaction waits while pebble has too many uncompacted tables. Even if it does not wait, it costs more than writing a
-// small generation, so write calls it only after pebble has created a table.
+// awaitCompaction waits while pebble has too many uncompacted sstables. Even if it does not wait, it costs more than writing a
+// small generation, so write calls it only after pebble has created an sstable.
 func (s *store) awaitCompaction(db *pebble.DB) {
-	for db.Metrics().Levels[0].Sublevels >= maxUnmergedTables && s.Err() == nil {
+	for db.Metrics().Levels[0].Sublevels >= maxUncompactedSSTables && s.Err() == nil {
 		time.Sleep(pollDelay)
 	}
 }

@@ -22,7 +22,7 @@ const (
 	// The rows of lists have the keys and values that the ledger gives them.
 	rowTable = 'l'
 
-	zero      = "\x00"
+	zeroByte  = "\x00"
 	zeroInKey = "\x00\xff"
 	textEnd   = "\x00\x01"
 )
@@ -37,7 +37,7 @@ func tableOf(k commit.StateKey) byte {
 }
 
 func appendText(b []byte, text string) []byte {
-	return append(append(b, strings.ReplaceAll(text, zero, zeroInKey)...), textEnd...)
+	return append(append(b, strings.ReplaceAll(text, zeroByte, zeroInKey)...), textEnd...)
 }
 
 // appendGrain appends the prefix that all keys of a grain in a table share.
@@ -69,7 +69,7 @@ func decodeKey(b []byte) (commit.StateKey, error) {
 		return commit.StateKey{}, errCorruptRecord
 	}
 
-	grain := wire.NewID(strings.ReplaceAll(kind, zeroInKey, zero), strings.ReplaceAll(key, zeroInKey, zero))
+	grain := wire.NewID(strings.ReplaceAll(kind, zeroInKey, zeroByte), strings.ReplaceAll(key, zeroInKey, zeroByte))
 	return commit.StateKey{Grain: grain, State: binary.BigEndian.Uint32(b[len(b)-4:])}, nil
 }
 

@@ -28,9 +28,9 @@ func (s *Stores) Purge(ctx context.Context, grains []wire.ID, kinds ...string) e
 	s.mu.Unlock()
 
 	// The table of rows sorts before that of reminders. A row may name a grain anywhere, so all rows are included.
-	mixed := []pebble.KeyRange{{Start: []byte{0}, End: []byte{reminderTable}}}
+	partlyDeleted := []pebble.KeyRange{{Start: []byte{0}, End: []byte{reminderTable}}}
 	for _, kind := range kinds {
-		mixed = append(mixed, spanOf(appendText([]byte{stateTable}, kind)))
+		partlyDeleted = append(partlyDeleted, spanOf(appendText([]byte{stateTable}, kind)))
 	}
 
 	var deleted []pebble.KeyRange
@@ -41,7 +41,7 @@ func (s *Stores) Purge(ctx context.Context, grains []wire.ID, kinds ...string) e
 	}
 
 	for _, opened := range open {
-		if err := opened.purge(ctx, mixed, deleted); err != nil {
+		if err := opened.purge(ctx, partlyDeleted, deleted); err != nil {
 			return err
 		}
 	}
@@ -56,7 +56,7 @@ func spanOf(prefix []byte) pebble.KeyRange {
 	return pebble.KeyRange{Start: prefix, End: end}
 }
 
-func (s *store) purge(ctx context.Context, mixed, deleted []pebble.KeyRange) error {
+func (s *store) purge(ctx context.Context, partlyDeleted, deleted []pebble.KeyRange) error {
 	if !s.HasFiles() {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (s *store) purge(ctx context.Context, mixed, deleted []pebble.KeyRange) err
 		return s.Err()
 	}
 
-	p := pebblefs.Purge{DB: s.db.Load(), On: s.fs, Dir: s.dir, Err: s.Err, Mixed: mixed, Gone: deleted}
+	p := pebblefs.Purge{DB: s.db.Load(), On: s.fs, Dir: s.dir, Err: s.Err, Mixed: partlyDeleted, Gone: deleted}
 	if s.hasRows(commit.GlobalNameRows) {
 		p.Replaced = []pebble.KeyRange{{Start: rowKey(commit.GlobalNameRows), End: afterRows(commit.GlobalNameRows)}}
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// filesWith returns the files of a store that have a text, in tables also as a part of a key.
+// filesWith returns the files of a store that have a text, in sstables also as a part of a key.
 func filesWith(t *testing.T, s *store, text string) (found []string) {
 	synctest.Wait()
 	var options pebble.Options
@@ -96,11 +96,11 @@ func TestAPurgeWaitsForReadersAndRunsBesideWrites(t *testing.T) {
 // purged is a store that records what it is asked to purge.
 type purged struct {
 	openStore
-	mixed []pebble.KeyRange
+	partlyDeleted []pebble.KeyRange
 }
 
-func (p *purged) purge(_ context.Context, mixed, _ []pebble.KeyRange) error {
-	p.mixed = mixed
+func (p *purged) purge(_ context.Context, partlyDeleted, _ []pebble.KeyRange) error {
+	p.partlyDeleted = partlyDeleted
 	return nil
 }
 
@@ -114,7 +114,7 @@ func TestAPurgeOfAKindCoversAllItsKeys(t *testing.T) {
 
 	for id, want := range map[wire.ID]bool{wire.NewID("kind", ""): true, wire.NewID("kind", "\xff"): true, wire.NewID("kinder", "a"): false} {
 		key := appendKey(nil, commit.StateKey{Grain: id, State: 1})
-		require.Equal(t, want, slices.ContainsFunc(one.mixed, func(r pebble.KeyRange) bool {
+		require.Equal(t, want, slices.ContainsFunc(one.partlyDeleted, func(r pebble.KeyRange) bool {
 			return r.Contains(bytes.Compare, pebble.InternalKey{UserKey: key})
 		}), id)
 	}

@@ -133,8 +133,8 @@ func (s *store) writeRows(g *generation, batch *pebble.Batch) (err error) {
 	return err
 }
 
-// capturedRows implements commit.CapturedRows.
-type capturedRows struct {
+// rowsSnapshot implements commit.CapturedRows.
+type rowsSnapshot struct {
 	pebblePart
 	unwritten []*rowTree // the newest first
 }
@@ -144,7 +144,7 @@ func (s *store) CaptureRows() commit.CapturedRows {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	c := &capturedRows{s.pebblePart(), []*rowTree{s.cache[0].rows.Clone()}}
+	c := &rowsSnapshot{s.pebblePart(), []*rowTree{s.cache[0].rows.Clone()}}
 	for _, g := range s.cache[1 : 1+s.unwritten] {
 		c.unwritten = append(c.unwritten, g.rows)
 	}
@@ -153,7 +153,7 @@ func (s *store) CaptureRows() commit.CapturedRows {
 }
 
 // Scan implements commit.CapturedRows.
-func (c *capturedRows) Scan(prefix, from string, each func(key, value string) bool) error {
+func (c *rowsSnapshot) Scan(prefix, from string, each func(key, value string) bool) error {
 	s := c.store
 	if !s.beginUse() {
 		return s.Err()
@@ -189,7 +189,7 @@ func (c *capturedRows) Scan(prefix, from string, each func(key, value string) bo
 }
 
 // rows reads the rows that are in pebble. A failure ends the source, and closes the store.
-func (c *capturedRows) rows(it *pebble.Iterator) source[row] {
+func (c *rowsSnapshot) rows(it *pebble.Iterator) source[row] {
 	step := it.First
 	return func() (r row, ok bool) {
 		var value []byte

@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file scans a capture in the order of the keys. It merges the unwritten generations, newest first, with a snapshot of
+// This file scans a store snapshot in the order of the keys. It merges the unwritten generations, newest first, with a snapshot of
 // pebble. The first source that has a key wins, so a newer change or a removal hides an older value.
 
 type change struct {
@@ -16,8 +16,8 @@ type change struct {
 	entry
 }
 
-// pebblePart is pebble's part of a capture. The snapshot may already have some of the unwritten changes, which does no harm: the
-// changes take precedence over the snapshot.
+// pebblePart is pebble's part of a store snapshot. Pebble's snapshot may already have some of the unwritten changes, which does no
+// harm: the changes take precedence over it.
 type pebblePart struct {
 	store    *store
 	snapshot *pebble.Snapshot // nil if nothing has been written to pebble
@@ -53,7 +53,7 @@ func (c pebblePart) Release() {
 type source[E any] func() (_ E, ok bool)
 
 // Scan implements commit.Captured.
-func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
+func (c *storeSnapshot) Scan(each func(commit.StateKey, commit.Value) bool) error {
 	s := c.store
 	if !s.beginUse() {
 		return s.Err()
@@ -85,7 +85,7 @@ func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
 }
 
 // records reads a table, and skips the keys outside the range. A failure ends the source, and closes the store.
-func (c *captured) records(it *pebble.Iterator, table byte) source[change] {
+func (c *storeSnapshot) records(it *pebble.Iterator, table byte) source[change] {
 	it.First()
 	return func() (next change, ok bool) {
 		var err error
@@ -97,8 +97,8 @@ func (c *captured) records(it *pebble.Iterator, table byte) source[change] {
 
 			switch kind := next.key.Grain.Kind(); {
 			case c.keyRange.Kinds != nil && !c.keyRange.Kinds(kind):
-				// kind+zero is the smallest name after kind, so this skips the whole kind.
-				it.SeekGE(appendGrain(nil, table, kind+zero, ""))
+				// kind+zeroByte is the smallest name after kind, so this skips the whole kind.
+				it.SeekGE(appendGrain(nil, table, kind+zeroByte, ""))
 				continue
 			case next.key.Grain.Key() < c.keyRange.From:
 				it.SeekGE(appendGrain(nil, table, kind, c.keyRange.From))

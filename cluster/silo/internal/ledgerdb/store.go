@@ -25,7 +25,7 @@ type store struct {
 	scratch     bool        // see Stores.Scratch
 	hasFiles    atomic.Bool // a generation was sealed, or the store began with a checkpoint
 	failure     atomic.Pointer[error]
-	flushed     atomic.Bool // pebble has created a table since write last counted the tables
+	flushed     atomic.Bool // pebble has created an sstable since write last counted them
 	broken      atomic.Bool // pebble may never release its locks
 	destroyOnce sync.Once
 	closeOnce   sync.Once
@@ -38,7 +38,7 @@ type store struct {
 	cache     []*generation // the newest first
 	unwritten int           // how many generations after the newest may be missing from pebble
 	activeOps int           // the number of goroutines that are using pebble
-	refs      int           // the reference count: the ledger, its captures and its checkpoints
+	refs      int           // the reference count: the ledger, its store snapshots and its checkpoints
 	snapshots map[*pebble.Snapshot]struct{}
 }
 
@@ -56,7 +56,7 @@ type generation struct {
 	rowBytes, logBytes int64 // the parts of bytes that all rows use, and that the region log uses
 	onlyRows           bool  // it was split off the newest, and leaves the cache when it is written
 
-	captures []*captured // the captures created while this generation was the newest; the list can shrink even after sealing
+	storeSnapshots []*storeSnapshot // those taken while this generation was the newest; the list can shrink even after sealing
 }
 
 // entry is a state in the cache, or a record that the state does not exist.
@@ -74,7 +74,7 @@ const entryCost = 250
 func (g *generation) put(k commit.StateKey, e entry) {
 	old, exists := g.entries[k]
 	if old.dirty {
-		for _, c := range g.captures {
+		for _, c := range g.storeSnapshots {
 			c.preserve(k, old)
 		}
 	} else if e.dirty {

@@ -36,7 +36,7 @@ func valueOf(n int) commit.Value {
 	return commit.Value{Version: commit.Attempt{ID: commit.ID{Client: 1, Seq: uint64(n + 1)}, N: 1}, Bytes: fmt.Append(nil, n)}
 }
 
-// reopened returns a store that has the states of another in tables alone.
+// reopened returns a store that has the states of another in sstables alone.
 func reopened(t *testing.T, stores *Stores, c commit.Checkpoint) commit.Store {
 	defer c.Release()
 	require.NoError(t, c.MoveTo("checkpoint"))
@@ -56,7 +56,7 @@ func filled(t *testing.T, stores *Stores, states int) commit.Store {
 	return reopened(t, stores, s.Checkpoint())
 }
 
-// Captures and checkpoints are read only after further changes.
+// Store snapshots and checkpoints are read only after further changes.
 func TestAStoreIsAMap(t *testing.T) {
 	t.Parallel()
 	texts := []string{"", "a", "a\x00", "a\x00\x01", "a\x00\xff", "a\x01", "\xff"}
@@ -169,7 +169,7 @@ func TestAScanReadsOnlyItsRange(t *testing.T) {
 	require.Equal(t, 3, looked)
 }
 
-// failing returns a ledger with 1,000 states in tables, whose reads go through a function.
+// failing returns a ledger with 1,000 states in sstables, whose reads go through a function.
 func failing(t *testing.T, fails func(errorfs.OpKind) error) (_ *commit.Ledger, told chan error) {
 	var armed atomic.Bool
 	stores := storesOn(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -19,7 +19,7 @@ import (
 )
 
 // Stores creates the store of each ledger, divides the cache among the stores, and closes them when the incarnation ends. If it
-// finds damage, it leaves a marker file for the next start, which then checks all of pebble's files (tables).
+// finds damage, it leaves a marker file for the next start, which then checks all of pebble's files (sstables).
 
 // Config is what [Stores] depends on.
 type Config struct {
@@ -48,7 +48,7 @@ type Stores struct {
 // openStore is a *store. No field or method of Stores names that type, because each package that uses Stores would then compile
 // the generic code of pebble and btreemap again.
 type openStore interface {
-	purge(ctx context.Context, mixed, deleted []pebble.KeyRange) error
+	purge(ctx context.Context, partlyDeleted, deleted []pebble.KeyRange) error
 	destroy()
 }
 
@@ -94,7 +94,7 @@ func (s *Stores) Scratch(ctx context.Context, c commit.Config) *commit.Ledger {
 // damageMarkerPath returns the path of the file that tells the next start about damage.
 func (s *Stores) damageMarkerPath() string { return s.Dir + ".damaged" }
 
-// NoteDamage makes the next start read all tables, if err is a *consensus.Damaged.
+// NoteDamage makes the next start read all sstables, if err is a *consensus.Damaged.
 func (s *Stores) NoteDamage(err error) {
 	if s.Dir != "" && errors.As(err, new(*consensus.Damaged)) {
 		// if this fails, the next start finds the damage the same way as this incarnation
@@ -111,7 +111,7 @@ func (s *Stores) WasDamaged() bool {
 	return err == nil
 }
 
-// Checked records that all ledgers have started with intact tables.
+// Checked records that all ledgers have started with intact sstables.
 func (s *Stores) Checked() { _ = s.FS.Remove(s.damageMarkerPath()) } // if this fails, the next start checks them again
 
 // Open returns a store with the states of a checkpoint, which it does not change. It reads none of the states.
@@ -183,7 +183,7 @@ func (s *Stores) newDir(fs disk.FS) string {
 	return fs.PathJoin(s.Dir, strconv.FormatUint(s.dirCounter.Add(1), 10))
 }
 
-// Close destroys all stores, even those that still have captures.
+// Close destroys all stores, even those that still have unreleased store snapshots.
 func (s *Stores) Close() {
 	s.mu.Lock()
 	open := slices.Collect(maps.Keys(s.open))

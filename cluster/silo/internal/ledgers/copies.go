@@ -9,9 +9,10 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// A grain's state may be stored in a provider outside the ledgers, where an index cannot follow it. So package indexes keeps a
-// copy of each such indexed state in the ledgers, under the number commit.CopyOf(field). This file defines the encoding of a
-// copy, and the two lists in which a ledger keeps them: all copies, and the dirty ones, which may differ from the provider's value.
+// A grain's state may be stored in a provider outside the ledgers, where an index cannot watch its changes. So package indexes
+// keeps a copy of each such indexed state in the ledgers, under the number commit.CopyOf(field). This file defines the encoding of
+// a copy, and the two lists in which a ledger keeps them: all copies, and the dirty ones, which may differ from the provider's
+// value.
 
 // Copy is a ledger's copy of an indexed field that is stored in a provider. It is encoded as a flags byte, followed by the value.
 type Copy struct {
@@ -20,7 +21,7 @@ type Copy struct {
 	InDoubt bool
 }
 
-const copyHasValue, copyInDoubt = 1, 2
+const copyHasValue, copyDirty = 1, 2
 
 // The lists of copies.
 const AllCopies, CopiesInDoubt = "all", "doubt"
@@ -32,7 +33,7 @@ func (c Copy) Encode() []byte {
 		flags |= copyHasValue
 	}
 	if c.InDoubt {
-		flags |= copyInDoubt
+		flags |= copyDirty
 	}
 
 	if flags == 0 {
@@ -48,7 +49,7 @@ func DecodeCopy(b []byte) (c Copy) {
 		return c
 	}
 
-	c.InDoubt = b[0]&copyInDoubt != 0
+	c.InDoubt = b[0]&copyDirty != 0
 	if b[0]&copyHasValue != 0 {
 		c.Value = b[1:]
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // Gate pauses the ledger at a position while a backup captures the data of all silos at that position. Changes that one silo has
-// applied reach the variables of the others, so no silo may be ahead of the capture. The zero value is open.
+// applied reach the variables of the others, so no silo may be ahead of that position. The zero value is open.
 //
 // FSM.Apply calls beforeApply and afterApply around each entry, and package backups calls the exported methods. Transactions wait
 // while a backup holds the gate closed, so it opens by itself after a timeout. A backup takes these steps on each silo:

@@ -53,7 +53,7 @@ func (s *Leaders) Indexes() flowhost.Indexes {
 }
 
 // remoteIndexes feeds indexes when no silo has all txn.State values. While an index runs on this silo, it keeps a copy of the
-// indexed states, which follows the leaders of all ledgers.
+// indexed states, which it updates by polling the leaders of all ledgers.
 type remoteIndexes struct {
 	local          txnhost.Indexes // the source for grains.State, if those states are in ledger 0
 	durableSharded bool            // grains.State is also stored in ledgers 1 and up: see view.Ledgers.Whole
@@ -69,11 +69,11 @@ type watcher = func(iter.Seq2[string, []byte])
 
 // indexCopy holds the states of one index.
 type indexCopy struct {
-	stop      func()
-	followers sync.WaitGroup
-	failing   []wire.Failing  // indexed by ledger number minus 1
-	polls     []atomic.Uint64 // indexed likewise: the number of completed polls of the ledger
-	loaded    chan struct{}   // closed once every ledger has sent all its states
+	stop    func()
+	pollers sync.WaitGroup
+	failing []wire.Failing  // indexed by ledger number minus 1
+	polls   []atomic.Uint64 // indexed likewise: the number of completed polls of the ledger
+	loaded  chan struct{}   // closed once every ledger has sent all its states
 
 	mu             sync.Mutex
 	states         []map[string][]byte // indexed by ledger number minus 1
@@ -103,7 +103,7 @@ func (g *remoteIndexes) Watch(x *wire.Index, changed watcher) (cancel func()) {
 
 		c.polls = make([]atomic.Uint64, g.ledgers)
 		for ledger := 1; ledger <= g.ledgers; ledger++ {
-			c.followers.Go(func() { g.follow(ctx, x, ledger, c) })
+			c.pollers.Go(func() { g.pollLedger(ctx, x, ledger, c) })
 		}
 
 		g.copies[x] = c
@@ -116,7 +116,7 @@ func (g *remoteIndexes) Watch(x *wire.Index, changed watcher) (cancel func()) {
 	return func() {
 		if g.unwatch(x, c, &changed) {
 			c.stop()
-			c.followers.Wait()
+			c.pollers.Wait()
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (g *remoteIndexes) unwatch(x *wire.Index, c *indexCopy, w *watcher) (last b
 	return true
 }
 
-// copyOf returns the copy of an index, or nil unless the index is watched and follows the leaders.
+// copyOf returns the copy of an index, or nil unless the index is watched and fed by polling the leaders.
 func (g *remoteIndexes) copyOf(x *wire.Index) *indexCopy {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -218,9 +218,9 @@ func (g *remoteIndexes) examine(f *wire.Findings) {
 	}
 }
 
-// follow applies the changes of one ledger to a copy, until ctx ends. It publishes them only once it has all changes up to some
+// pollLedger applies the changes of one ledger to a copy, until ctx ends. It publishes them only once it has all changes up to some
 // moment, so a transaction within one ledger appears atomically.
-func (g *remoteIndexes) follow(ctx context.Context, x *wire.Index, ledger int, c *indexCopy) {
+func (g *remoteIndexes) pollLedger(ctx context.Context, x *wire.Index, ledger int, c *indexCopy) {
 	key := commit.StateKey{Grain: wire.NewID(x.Grain, ""), State: x.State}
 	var cursor link.Cursor
 	changes := map[string][]byte{}

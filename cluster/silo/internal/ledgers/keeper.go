@@ -29,7 +29,7 @@ import (
 // of the member list that includes this store, and the replica ignores removals before that version.
 //
 // The Keeper also runs Blocks.Tend, the recovery loop, for each ledger. On a leader, it finishes the cross-ledger transactions
-// whose router has died. The router is the silo that drives their two-phase commit.
+// whose two-phase commit was driven by a silo that has died.
 
 // KeeperConfig is what [Keeper] depends on.
 type KeeperConfig struct {
@@ -85,7 +85,7 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 				return nil
 			}
 
-			s.Ledgers.arrivals.Add(r.Group.Restores()) // Set.Arrivals itself only counts the snapshots that open replicas have received
+			s.Ledgers.opensAndRestores.Add(r.Group.Restores()) // Set.Arrivals itself only counts the snapshots that open replicas have received
 			holder.open.Store(nil)
 			faults.Pause("ledgers/replica-closed")
 
@@ -103,12 +103,12 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 		select {
 		case version := <-holder.openRequests:
 			faults.Pause("ledgers/replica-recalled")
-			part, err := s.Self.Store.KeptPart(PartOf(number))
+			raftIdentity, err := s.Self.Store.KeptPart(PartOf(number))
 			if err == nil {
-				err = part.Recall(consensus.PartOf(s.Ledgers.Cluster, PartOf(number)), version)
+				err = raftIdentity.Recall(consensus.PartOf(s.Ledgers.Cluster, PartOf(number)), version)
 			}
 			if err == nil {
-				err = s.Ledgers.openReplica(ctx, number, part, nil)
+				err = s.Ledgers.openReplica(ctx, number, raftIdentity, nil)
 			}
 
 			if err != nil {

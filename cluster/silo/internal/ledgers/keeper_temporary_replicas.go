@@ -86,7 +86,7 @@ func (s *Set) Arrivals() (n uint64) {
 	for _, r := range s.All() {
 		n += r.Group.Restores()
 	}
-	return n + s.arrivals.Load()
+	return n + s.opensAndRestores.Load()
 }
 
 // nextChange is like r.Next, for a ledger that has temporary replicas. They get no vote, and delay no other change. r.Next would

@@ -16,8 +16,8 @@ import (
 
 // In this file, the leader of a ledger answers link.OpFollow: it tells the silos that run an index what has changed. index.go is
 // the client side. The first request for a field creates its feed, from a scan of the ledger and a watch of its writes. A
-// subscriber polls with a cursor, and a request waits for up to followWait if nothing is new. Feeds exist only in memory, so a new
-// leader sends everything again.
+// subscriber polls with a cursor, and a request waits for up to longPollTimeout if nothing is new. Feeds exist only in memory, so
+// a new leader sends everything again.
 //
 // The subscriber sends back the link.Cursor of the last reply:
 //
@@ -252,14 +252,14 @@ func (f *feed) page(after link.Cursor, maxBytes int) (*link.LeaderReply, <-chan 
 const (
 	// changeOverhead is the maximum number of bytes that a change takes in a reply, in addition to its key and value.
 	changeOverhead = 16
-	// followWait is how long a request waits for a change: less than link.Leader waits for an answer.
-	followWait = time.Second
+	// longPollTimeout is how long a request waits for a change: less than link.Leader waits for an answer.
+	longPollTimeout = time.Second
 	// feedIdleTimeout is the time without requests after which a feed is considered to have no subscriber.
 	feedIdleTimeout = time.Minute
 )
 
-// follow answers link.OpFollow, a long poll for the next changes in a feed, on the leader.
-func (s *Leaders) follow(ctx context.Context, r *Replica, q *link.LeaderRequest) *link.LeaderReply {
+// answerPoll answers link.OpFollow, a long poll for the next changes in a feed, on the leader.
+func (s *Leaders) answerPoll(ctx context.Context, r *Replica, q *link.LeaderRequest) *link.LeaderReply {
 	if r.Ledger.Pos() < q.Follow.Position {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "silo " + s.Self.Addr + " is behind another replica"}
 	}
@@ -268,7 +268,7 @@ func (s *Leaders) follow(ctx context.Context, r *Replica, q *link.LeaderRequest)
 	maxBytes := min(s.MaxMessage, 256<<10)
 	reply, changed := f.page(q.Follow, maxBytes)
 	if changed != nil && q.Follow.Feed == f.id { // a new subscriber does not wait: it learns immediately that there is no state
-		t := time.NewTimer(followWait)
+		t := time.NewTimer(longPollTimeout)
 		defer t.Stop()
 
 		select {

@@ -37,8 +37,8 @@ var Lister = commit.Lister{Version: "6", Of: func(k commit.StateKey) func([]byte
 }}
 
 func listEntriesOfRun(record []byte) []commit.Mark {
-	if list, order, brief := txn.ListOfRun(record); list != "" {
-		return []commit.Mark{{List: list, Order: order, Brief: brief}}
+	if list, order, summary := txn.ListOfRun(record); list != "" {
+		return []commit.Mark{{List: list, Order: order, Brief: summary}}
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (s *Leaders) list(r *Replica, request []byte) *link.LeaderReply {
 		return &link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}
 	}
 
-	r.feeds.dropIdle(field{q.Kind, q.State}) // an index followed this feed until all silos supported lists
+	r.feeds.dropIdle(field{q.Kind, q.State}) // an index polled this feed until all silos supported lists
 	page, err := r.Ledger.List(q)
 	if err != nil {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}

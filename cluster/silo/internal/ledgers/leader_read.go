@@ -36,7 +36,7 @@ func (s *Leaders) read(ctx context.Context, r *Replica, request []byte) *link.Le
 		reply = r.reminderLog.await(ctx, q.Since, maxBytes)
 	// No other read here waits for a prepare.
 	case q.Await:
-		bounded, cancel := context.WithTimeout(ctx, followWait) // otherwise the caller would consider this silo stalled
+		bounded, cancel := context.WithTimeout(ctx, longPollTimeout) // otherwise the caller would consider this silo stalled
 		defer cancel()
 		err = r.Ledger.AwaitState(bounded, wire.ReminderState)
 	case q.Scan != nil:

@@ -200,7 +200,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if replica == nil || !group.IsLeader() {
 			return elsewhere()
 		}
-		return s.follow(ctx, replica, r)
+		return s.answerPoll(ctx, replica, r)
 	case link.OpList:
 		if replica == nil {
 			return elsewhere()

@@ -82,13 +82,13 @@ func (n *reminderLog) applied(pos uint64) {
 	}
 }
 
-// await returns the writes after a position, or nothing if there is no write within followWait.
+// await returns the writes after a position, or nothing if there is no write within longPollTimeout.
 func (n *reminderLog) await(ctx context.Context, since uint64, maxBytes int) link.ReadReply {
 	reply, changed := n.page(since, maxBytes)
 	if changed != nil {
 		select {
 		case <-changed:
-		case <-time.After(followWait):
+		case <-time.After(longPollTimeout):
 		case <-ctx.Done():
 		}
 

@@ -60,8 +60,8 @@ type Config struct {
 type Set struct {
 	Config
 	holders []replicaHolder // indexed by ledger number, from 1
-	// arrivals counts the replicas that were opened, and the snapshots that the closed ones had received. See Arrivals.
-	arrivals atomic.Uint64
+	// opensAndRestores counts the replicas that were opened, and the snapshots that the closed ones had received. See Arrivals.
+	opensAndRestores atomic.Uint64
 }
 
 // Open returns a Set with ledger 0, and opens this silo's replicas of the other ledgers. They are closed with Life.
@@ -125,10 +125,10 @@ func (s *Set) Logs() map[string]*consensus.Group {
 }
 
 // Members returns the members of the membership log, and those of ledger 0.
-func (s *Set) Members() (views, ledger consensus.Members) {
-	views, _ = s.MembershipLog.Members()
+func (s *Set) Members() (membershipLog, ledger consensus.Members) {
+	membershipLog, _ = s.MembershipLog.Members()
 	ledger, _ = s.LedgerLog.Members()
-	return views, ledger
+	return membershipLog, ledger
 }
 
 // Standing reports whether a store is a voter of a log, a member without a vote, or not a member.
@@ -169,7 +169,7 @@ func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server
 			continue
 		}
 
-		part, err := s.Self.Store.KeptPart(PartOf(number))
+		raftIdentity, err := s.Self.Store.KeptPart(PartOf(number))
 		if err == nil && bootstraps {
 			initialReplicas := slices.DeleteFunc(slices.Clone(initialMembers), func(f consensus.Server) bool {
 				return !slices.Contains(placed, view.SiloID(f.ID))
@@ -178,8 +178,8 @@ func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server
 		}
 
 		// If the store has not joined this ledger's group yet, or was removed from it, the replica waits for an open request.
-		if err == nil && part.Cluster() != "" && !part.Removed() {
-			err = s.openReplica(ctx, number, part, seeds[number])
+		if err == nil && raftIdentity.Cluster() != "" && !raftIdentity.Removed() {
+			err = s.openReplica(ctx, number, raftIdentity, seeds[number])
 		}
 
 		if err != nil {
@@ -192,15 +192,15 @@ func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server
 
 // openReplica opens the replica of a ledger, and puts it into its holder. seed, the initial snapshot, is nil except after a
 // restore.
-func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
+func (s *Set) openReplica(ctx context.Context, number int, raftIdentity *consensus.Store, seed *consensus.Seed) (err error) {
 	r := &Replica{Number: number, Ledger: s.Stores.Ledger(commit.Config{Number: number})}
 	r.FSM = &FSM{ledger: r.Ledger, number: r.Number, onApplied: r.reminderLog.applied, fail: s.Life.Fail, stores: s.Stores, localStore: s.Self.Store}
 	r.Ledger.Watch(wire.ReminderState, r.reminderLog.record)
 	c := s.Common
 
 	// The setting Returns means that a store which was removed may be added again.
-	c.ClusterID = part.Cluster()
-	c.Identity = part
+	c.ClusterID = raftIdentity.Cluster()
+	c.Identity = raftIdentity
 	c.Returns = true
 	c.Seed = seed
 	c.Founders = nil
@@ -213,7 +213,7 @@ func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store
 	c.Group = LedgerGroup + byte(number)
 	c.Logger = s.Self.Log.With("ledger", number)
 
-	bootstrapInfo, _ := part.Founded()
+	bootstrapInfo, _ := raftIdentity.Founded()
 	for _, f := range bootstrapInfo.Founders {
 		addr, _ := address.OfLog(f.Addr) // checked when the cluster was bootstrapped
 		c.Founders = append(c.Founders, consensus.Server{ID: f.ID, Addr: addr})
@@ -228,7 +228,7 @@ func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store
 		return err
 	}
 
-	s.arrivals.Add(1)
+	s.opensAndRestores.Add(1)
 	s.holders[number].open.Store(r)
 	return nil
 }

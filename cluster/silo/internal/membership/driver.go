@@ -157,7 +157,7 @@ func (d *Driver) followLeadership(ctx context.Context) {
 		case m.leaderFSM == nil || m.term != state.Term:
 			// Each term begins with a new view.Lead, and continues the silences of stores from the record in the log.
 			m.leaderFSM = view.NewLead(m.leaderFSMConfig(), m.now(), m.registry.Current())
-			m.leaderFSM.Inherit(m.ages)
+			m.leaderFSM.Inherit(m.renewalAges)
 			m.term = state.Term
 			m.lastContact = nil
 			m.leaderSince = time.Now()

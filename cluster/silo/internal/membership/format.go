@@ -15,9 +15,9 @@ import (
 // formatCache holds the newest format that this silo may currently write; see [view.Table.FormatOf]. CountFormat computes it for
 // each new view, and also periodically, because the members of ledger 0 may change.
 type formatCache struct {
-	mu     sync.Mutex
-	copies atomic.Pointer[map[view.SiloID]bool] // the stores that have a replica of ledger 0
-	newest atomic.Int64
+	mu             sync.Mutex
+	ledgerReplicas atomic.Pointer[map[view.SiloID]bool] // the stores that have a replica of ledger 0
+	newest         atomic.Int64
 }
 
 // Format returns the newest format that the cluster may write.
@@ -29,12 +29,12 @@ func (m *Membership) CountFormat(ledger *consensus.Group) {
 	defer m.format.mu.Unlock()
 
 	members, _ := ledger.Members()
-	copies := make(map[view.SiloID]bool, len(members.List))
+	ledgerReplicas := make(map[view.SiloID]bool, len(members.List))
 	for _, s := range members.List {
-		copies[view.SiloID(s.ID)] = true
+		ledgerReplicas[view.SiloID(s.ID)] = true
 	}
 
-	m.format.copies.Store(&copies)
+	m.format.ledgerReplicas.Store(&ledgerReplicas)
 	m.format.newest.Store(int64(m.views.Current().FormatOf(m.HasCopy)))
 }
 
@@ -48,6 +48,6 @@ func (d *Driver) MarkFormat() {
 
 // HasCopy reports whether a store has a replica of ledger 0.
 func (m *Membership) HasCopy(id view.SiloID) bool {
-	copies := m.format.copies.Load()
-	return copies == nil || (*copies)[id]
+	ledgerReplicas := m.format.ledgerReplicas.Load()
+	return ledgerReplicas == nil || (*ledgerReplicas)[id]
 }

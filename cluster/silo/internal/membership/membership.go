@@ -50,7 +50,7 @@ type Membership struct {
 	registry    *view.Registry
 	memberFSM   *view.Keeper
 	detector    *view.Detector
-	ages        *view.RenewalAges
+	renewalAges *view.RenewalAges
 	leaderFSM   *view.Lead                // nil while this silo does not lead
 	term        uint64                    // the Raft term for which leaderFSM was created
 	leaderSince time.Time                 // when this silo became the leader
@@ -80,7 +80,7 @@ func New(c Config) (*Membership, error) {
 		times: c.Times, bootstrapSilos: c.Founders, forgetAfter: c.Forget,
 		registry:      view.NewRegistry(),
 		probeInterval: c.Detector.Interval,
-		ages:          view.NewRenewalAges(c.Times),
+		renewalAges:   view.NewRenewalAges(c.Times),
 		detector:      view.NewDetector(c.Detector, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
 		expelled:      map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
 		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
@@ -176,7 +176,7 @@ func (m *Membership) stepAll(input view.Input) {
 	effects := m.memberFSM.Step(now, input, m.effects[:0])
 	m.servingState.Store(m.memberFSM.Standing())
 	effects = m.detector.Step(now, input, effects)
-	effects = m.ages.Step(now, input, effects)
+	effects = m.renewalAges.Step(now, input, effects)
 	if m.leaderFSM != nil {
 		effects = m.leaderFSM.Step(now, input, effects)
 	}

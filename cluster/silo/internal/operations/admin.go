@@ -71,7 +71,7 @@ type Admin struct {
 
 	purgeLock         chan struct{}     // capacity 1: a lock, held while files are replaced
 	temporaryReplicas lingeringReplicas // guarded by purgeLock
-	swept             commit.Vector     // the erasures of other regions for which FollowErasures has dropped the cached replies
+	sweptErasures     commit.Vector     // the erasures of other regions for which FollowErasures has dropped the cached replies
 }
 
 // New returns the Admin of an incarnation. It starts nothing.

@@ -35,7 +35,7 @@
 //   - A journal is stored as one record under its number, plus further records with its events, called segments.
 //   - Silos keep records of their own in the ledgers, such as dead letters and their claims on slots.
 //   - A process is a dataflow function that runs for each key of a variable. Its records are variables of the kind record.Name,
-//     in which it tracks what it has assigned.
+//     in which it tracks what it has assigned to other variables.
 //   - A global variable is a variable that all regions share. Ledger 0 keeps a log of the writes to global variables for the
 //     other regions. To scrub that log is to remove the writes to deleted variables from it.
 //   - To catch up (the CatchUp methods) is to wait until this silo has everything that was committed before the call.

@@ -174,19 +174,19 @@ func (e *erasure) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 			}
 		}
 
-		var saved []uint32
+		var inLedger0 []uint32
 		for _, f := range e.request.Found { // includes fields that were dropped before schemas were recorded
 			switch {
 			// numbers already includes the reminders, and the records of silos are not deleted here.
 			case f.Number == wire.ReminderState || !commit.OfApplication(f.Number):
 			case f.Ledger == 0 && e.Ledgers.Layout.Count > 0:
-				saved = append(saved, f.Number)
+				inLedger0 = append(inLedger0, f.Number)
 			default:
 				numbers = append(numbers, f.Number)
 			}
 		}
 
-		if err := e.deleteSaved(ctx, owner, saved); err != nil {
+		if err := e.deleteFromLedger0(ctx, owner, inLedger0); err != nil {
 			return err
 		}
 
@@ -249,10 +249,10 @@ func (e *erasure) hasPendingCalls(k *records.Kind, id wire.ID, reminders []byte)
 	})
 }
 
-// deleteSaved deletes states of a grain that are in ledger 0, in one transaction. The transaction also reads the record by which
-// this silo has claimed the grain's slot, as a save does. Without that read, the transaction would be routed to the grain's own
-// ledger.
-func (e *erasure) deleteSaved(ctx context.Context, owner state.Owner, numbers []uint32) error {
+// deleteFromLedger0 deletes states of a grain that are in ledger 0, in one transaction. The transaction also reads the record by
+// which this silo has claimed the grain's slot, as a save does. Without that read, the transaction would be routed to the grain's
+// own ledger.
+func (e *erasure) deleteFromLedger0(ctx context.Context, owner state.Owner, numbers []uint32) error {
 	var reads []commit.Read
 	var writes []commit.Write
 	for _, number := range numbers {

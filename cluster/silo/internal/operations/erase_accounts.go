@@ -95,9 +95,9 @@ func (e *erasure) findAliases(ctx context.Context) error {
 	}
 
 	ctx = variable.WithLevel(ctx, variable.Majority)
-	shared, err := e.openLogins(ctx)
+	loginDirectory, err := e.openLogins(ctx)
 	if err == nil {
-		e.Aliases, err = shared.Aliases(ctx, e.request.Principal)
+		e.Aliases, err = loginDirectory.Aliases(ctx, e.request.Principal)
 	}
 
 	return err

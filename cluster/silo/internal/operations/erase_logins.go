@@ -37,12 +37,12 @@ func (e *erasure) checkAliases(ctx context.Context) error {
 			continue
 		}
 
-		shared, err := e.openLogins(ctx)
+		loginDirectory, err := e.openLogins(ctx)
 		if err != nil {
 			return err
 		}
 
-		aliases, err := shared.Aliases(ctx, id.Key())
+		aliases, err := loginDirectory.Aliases(ctx, id.Key())
 		if err != nil {
 			return err
 		}
@@ -71,34 +71,34 @@ func (e *erasure) eraseLogin(ctx context.Context, principal string) error {
 	}
 
 	if reason := regions.MayShare(builtin.Logins); reason != nil {
-		return e.eraseLoginLocally(ctx, account{subject, principal}, now, reason)
+		return e.eraseLoginLocally(ctx, loginIdentity{subject, principal}, now, reason)
 	}
 
 	majorityCtx := variable.WithLevel(ctx, variable.Majority)
-	shared, err := e.openLogins(majorityCtx)
+	loginDirectory, err := e.openLogins(majorityCtx)
 	if err != nil {
 		return err
 	}
-	if !shared.HasPublished(e.Ledgers.Ledger.Region().ID.Name) {
-		return e.eraseLoginLocally(ctx, account{subject, principal}, now, errors.New("this region has yet to share its principals"))
+	if !loginDirectory.HasPublished(e.Ledgers.Ledger.Region().ID.Name) {
+		return e.eraseLoginLocally(ctx, loginIdentity{subject, principal}, now, errors.New("this region has yet to share its principals"))
 	}
 
-	var dropping wire.Dropping
-	dropping.At, err = shared.Erase(majorityCtx, principal, now)
+	var erasureInfo wire.Dropping
+	erasureInfo.At, err = loginDirectory.Erase(majorityCtx, principal, now)
 	if err == nil && subject != "" {
-		dropping, err = shared.PrepareDrop(ctx, subject, principal, dropping.At)
+		erasureInfo, err = loginDirectory.PrepareDrop(ctx, subject, principal, erasureInfo.At)
 	}
 	if err != nil {
 		return err
 	}
 
-	for _, name := range slices.DeleteFunc(regions.Linked(), shared.HasPublished) {
+	for _, name := range slices.DeleteFunc(regions.Linked(), loginDirectory.HasPublished) {
 		e.Remains = append(e.Remains, fmt.Sprintf("region %s has yet to share its principals, so the person may have another there: erase that too", name))
 	}
 
 	e.Deleted += len(e.request.Found)
 
-	return e.dropLogin(ctx, principal, dropping)
+	return e.dropLogin(ctx, principal, erasureInfo)
 }
 
 // eraseLoginLocally ends a login in this region only, and reports why.
@@ -106,7 +106,7 @@ func (e *erasure) eraseLogin(ctx context.Context, principal string) error {
 // The leader of a ledger publishes the times of such erasures, but its pass over the subjects (logins.go) may already be running,
 // or may begin before the login is dropped. So this method also publishes the time, both before and after the drop. After the
 // drop, a repeated erasure would no longer find the subject.
-func (e *erasure) eraseLoginLocally(ctx context.Context, a account, now int64, reason error) error {
+func (e *erasure) eraseLoginLocally(ctx context.Context, a loginIdentity, now int64, reason error) error {
 	e.Remains = append(e.Remains,
 		fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", reason))
 	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // Without that variable, only unlink can end the login.
@@ -134,12 +134,12 @@ func publishErasure(ctx context.Context, e *erasure, subject string, erasedAt in
 	}
 
 	ctx = variable.WithLevel(ctx, variable.Majority)
-	shared, err := e.openLogins(ctx)
+	loginDirectory, err := e.openLogins(ctx)
 	if err != nil {
 		return err
 	}
 
-	return shared.PublishErasure(ctx, subject, erasedAt)
+	return loginDirectory.PublishErasure(ctx, subject, erasedAt)
 }
 
 // dropErasedLogins drops the logins in this silo's ledgers that other regions have erased.
@@ -148,14 +148,14 @@ func (s *Admin) dropErasedLogins(ctx context.Context) error {
 		return nil
 	}
 
-	shared, err := s.openLogins(variable.WithLevel(ctx, variable.Majority))
+	loginDirectory, err := s.openLogins(variable.WithLevel(ctx, variable.Majority))
 	if err != nil {
 		return err
 	}
 
 	for _, r := range s.Ledgers.All() {
-		if err := s.eachAccount(ctx, r.Number, func(ctx context.Context, a account) error {
-			_, err := s.dropIfEnded(ctx, shared, a)
+		if err := s.eachLogin(ctx, r.Number, func(ctx context.Context, a loginIdentity) error {
+			_, err := s.dropIfErased(ctx, loginDirectory, a)
 			return err
 		}); err != nil {
 			return err

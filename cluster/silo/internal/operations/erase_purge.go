@@ -141,7 +141,7 @@ func (e *erasure) purge(ctx context.Context) error {
 	}
 
 	faults.Pause("erasure/variables-purged")
-	if err := e.purgeTables(ctx, replicas); err != nil {
+	if err := e.purgeDatabases(ctx, replicas); err != nil {
 		return err
 	}
 
@@ -169,9 +169,9 @@ func isErasedPrincipal(grains []wire.ID, directory *logins.Directory) func(strin
 	return func(principal string) bool { return erased[principal] || directory.IsErased(principal) }
 }
 
-// purgeTables rewrites the ledgers' databases. The rewrite fails for a grain that has stored something again. So purgeTables
+// purgeDatabases rewrites the ledgers' databases. The rewrite fails for a grain that has stored something again. So purgeDatabases
 // leaves out the accounts that are in use, and starts over if a failure reveals more of them.
-func (e *erasure) purgeTables(ctx context.Context, replicas []*ledgers.Replica) error {
+func (e *erasure) purgeDatabases(ctx context.Context, replicas []*ledgers.Replica) error {
 	for {
 		known := len(e.InUse)
 		absent := slices.DeleteFunc(slices.Clone(e.grains), func(id wire.ID) bool { return e.InUse[id.Key()] != "" })

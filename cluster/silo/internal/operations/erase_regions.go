@@ -199,7 +199,7 @@ func (s *Admin) confirmErasures(ctx context.Context) (purgeStarted bool, _ error
 // sweepAll drops the erased logins, and runs the sweep step. Each sweep drops the replies that the ledgers keep for all callers,
 // so a retry does not sweep again.
 func (s *Admin) sweepAll(ctx context.Context, erasures commit.Vector) error {
-	if s.swept.Covers(erasures) {
+	if s.sweptErasures.Covers(erasures) {
 		return nil
 	}
 
@@ -211,7 +211,7 @@ func (s *Admin) sweepAll(ctx context.Context, erasures commit.Vector) error {
 	if err := (&erasure{Admin: s}).sweep(ctx); err != nil {
 		return err
 	}
-	s.swept = erasures
+	s.sweptErasures = erasures
 
 	return nil
 }

@@ -32,12 +32,12 @@ const (
 	loginPassInterval                  = 24 * time.Hour
 )
 
-// account is the key of a subject, and its principal in this region.
-type account struct{ subject, principal string }
+// loginIdentity is the key of a subject, and its principal in this region.
+type loginIdentity struct{ subject, principal string }
 
 // loginsPass is the outcome of one pass over the subjects of one ledger.
 type loginsPass struct {
-	version    string // the version of the shared data that the subjects were compared with; empty during the first pass
+	version    string // the version of the login directory and the erasures that the subjects were compared with; empty during the first pass
 	finishedAt time.Time
 	duplicates int    // counts the people with several principals
 	example    string // the principals of one such person
@@ -84,18 +84,18 @@ func (s *loginSharing) share(ctx context.Context) error {
 		return nil
 	}
 
-	shared, err := s.openLogins(ctx)
+	loginDirectory, err := s.openLogins(ctx)
 	switch {
 	case err != nil:
 		return err
-	case !shared.HasKey() && s.Hosts.Kinds[logins.UserKind].Grain() != nil:
-		return shared.StoreKey(ctx)
-	case !shared.HasKey(): // no region has logins
+	case !loginDirectory.HasKey() && s.Hosts.Kinds[logins.UserKind].Grain() != nil:
+		return loginDirectory.StoreKey(ctx)
+	case !loginDirectory.HasKey(): // no region has logins
 		return nil
 	}
 
 	region := s.Ledgers.Ledger.Region()
-	version := fmt.Sprint(shared.Version(), region.Erasures())
+	version := fmt.Sprint(loginDirectory.Version(), region.Erasures())
 	for _, r := range led {
 		s.mu.Lock()
 		last := s.passes[r.Number]
@@ -106,12 +106,12 @@ func (s *loginSharing) share(ctx context.Context) error {
 			continue
 		}
 
-		pass, err := s.publish(ctx, shared, r.Number)
+		pass, err := s.publish(ctx, loginDirectory, r.Number)
 		if err == nil {
-			err = s.publishErasures(ctx, shared, r.Number)
+			err = s.publishErasures(ctx, loginDirectory, r.Number)
 		}
 		if err == nil {
-			err = shared.NotePublished(ctx, region.ID.Name, r.Number, s.Ledgers.Layout.Count)
+			err = loginDirectory.NotePublished(ctx, region.ID.Name, r.Number, s.Ledgers.Layout.Count)
 		}
 
 		if err != nil {
@@ -129,14 +129,14 @@ func (s *loginSharing) share(ctx context.Context) error {
 }
 
 // publish makes one pass over a ledger.
-func (s *loginSharing) publish(ctx context.Context, shared logins.Shared, ledger int) (pass loginsPass, _ error) {
+func (s *loginSharing) publish(ctx context.Context, loginDirectory logins.Shared, ledger int) (pass loginsPass, _ error) {
 	var mu sync.Mutex
-	err := s.eachAccount(ctx, ledger, func(ctx context.Context, a account) error {
-		if ended, err := s.dropIfEnded(ctx, shared, a); ended || err != nil {
+	err := s.eachLogin(ctx, ledger, func(ctx context.Context, a loginIdentity) error {
+		if isErased, err := s.dropIfErased(ctx, loginDirectory, a); isErased || err != nil {
 			return err
 		}
 
-		others, err := shared.Publish(ctx, a.subject, a.principal)
+		others, err := loginDirectory.Publish(ctx, a.subject, a.principal)
 		if len(others) > 0 {
 			all := strings.Join(append(others, a.principal), ", ")
 			s.Self.Log.WarnContext(sparse.Always(ctx), "a person has different principals in different regions", "principals", all)
@@ -193,8 +193,8 @@ func (s *Admin) openLogins(ctx context.Context) (logins.Shared, error) {
 	return s.Directory.Open(ctx)
 }
 
-// eachAccount calls each for the subjects in this silo's replica of a ledger, several at a time.
-func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.Context, account) error) error {
+// eachLogin calls each for the subjects in this silo's replica of a ledger, several at a time.
+func (s *Admin) eachLogin(ctx context.Context, number int, each func(context.Context, loginIdentity) error) error {
 	ledger, err := s.upToDateLedger(ctx, number)
 	if err != nil {
 		return err
@@ -202,10 +202,10 @@ func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.C
 
 	r := commit.OfKind(logins.SubjectKind)
 	for r.Sorted = true; ; {
-		var page []account
+		var page []loginIdentity
 		if err := ledger.Scan(r, func(w commit.Write) bool {
 			if principal, _ := wire.StringCodec[string]().Decode(w.Value); w.Key.State == 1 && logins.IsPrincipal(principal) {
-				page = append(page, account{strings.Clone(w.Key.Grain.Key()), strings.Clone(principal)})
+				page = append(page, loginIdentity{strings.Clone(w.Key.Grain.Key()), strings.Clone(principal)})
 			}
 			return len(page) < loginPageSize
 		}); err != nil {
@@ -214,7 +214,7 @@ func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.C
 
 		for chunk := range slices.Chunk(page, maxConcurrentLogins) {
 			chunkCtx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
-			err := cmp.Or(lifetime.AtOnce(chunk, func(a account) error { return each(chunkCtx, a) }), ctx.Err())
+			err := cmp.Or(lifetime.AtOnce(chunk, func(a loginIdentity) error { return each(chunkCtx, a) }), ctx.Err())
 			cancel()
 
 			if err != nil {
@@ -230,30 +230,30 @@ func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.C
 	}
 }
 
-// dropIfEnded deletes this region's data about a login that another region has erased.
-func (s *Admin) dropIfEnded(ctx context.Context, shared logins.Shared, a account) (bool, error) {
-	ended, err := shared.HasEnded(ctx, a.principal)
-	if !ended || err != nil {
+// dropIfErased deletes this region's data about a login that another region has erased.
+func (s *Admin) dropIfErased(ctx context.Context, loginDirectory logins.Shared, a loginIdentity) (bool, error) {
+	isErased, err := loginDirectory.HasEnded(ctx, a.principal)
+	if !isErased || err != nil {
 		return false, err
 	}
 
-	dropping, err := shared.PrepareDrop(ctx, a.subject, a.principal, 0)
+	erasureInfo, err := loginDirectory.PrepareDrop(ctx, a.subject, a.principal, 0)
 	if err != nil {
 		return false, err
 	}
 
-	return true, s.dropLogin(ctx, a.principal, dropping)
+	return true, s.dropLogin(ctx, a.principal, erasureInfo)
 }
 
 var errNoLogins = errors.New("the silo does not host the grains of logins. Add login.Grains() to its Config.Grains")
 
-func (s *Admin) dropLogin(ctx context.Context, principal string, dropping wire.Dropping) error {
+func (s *Admin) dropLogin(ctx context.Context, principal string, erasureInfo wire.Dropping) error {
 	k := s.Hosts.Kinds[logins.UserKind].Grain()
 	if k == nil || k.Lookup == nil {
 		return errNoLogins
 	}
 
-	return k.Lookup.Drop(ctx, wire.NewCaller(&s.Hosts.Engine), principal, dropping)
+	return k.Lookup.Drop(ctx, wire.NewCaller(&s.Hosts.Engine), principal, erasureInfo)
 }
 
 // subjectOf returns the subject that has a principal in this region, or "".

@@ -16,7 +16,7 @@ const localErasureState = 3
 
 // publishErasures publishes the times of local-only erasures for the subjects of one ledger. Call it after their principals are
 // published, so that a concurrent erasure is seen by at least one of publish and publishErasures.
-func (s *loginSharing) publishErasures(ctx context.Context, shared logins.Shared, number int) error {
+func (s *loginSharing) publishErasures(ctx context.Context, loginDirectory logins.Shared, number int) error {
 	ledger, err := s.upToDateLedger(ctx, number)
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (s *loginSharing) publishErasures(ctx context.Context, shared logins.Shared
 
 	for subject, erasedAt := range times {
 		publishCtx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
-		err := shared.PublishErasure(publishCtx, subject, erasedAt)
+		err := loginDirectory.PublishErasure(publishCtx, subject, erasedAt)
 		cancel()
 
 		if err != nil {

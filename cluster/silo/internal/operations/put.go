@@ -80,7 +80,7 @@ func (p putRequest) putAll(ctx context.Context, input []records.Record) ([]recor
 		group.Go(func() (err error) {
 			results[i], err = p.put(ctx, targets[input[i].Kind], input[i])
 			if err != nil {
-				// decide sets these outcomes before the write.
+				// The method put sets these outcomes before it writes.
 				results[i] = failedPut(err, !p.checkOnly && (results[i].Outcome == records.Created || results[i].Outcome == records.Replaced))
 			}
 

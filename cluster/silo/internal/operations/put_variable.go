@@ -87,7 +87,7 @@ func (p putRequest) putEntries(ctx context.Context, h *records.Hosted, input []r
 		entries[entryIndex] = input[i]
 	}
 
-	done, err := p.correctEntries(ctx, h, entries)
+	done, err := p.writeEntries(ctx, h, entries)
 	for entryIndex, i := range indexes {
 		if err != nil {
 			results[i] = failure(err)
@@ -97,8 +97,8 @@ func (p putRequest) putEntries(ctx context.Context, h *records.Hosted, input []r
 	}
 }
 
-// correctEntries returns an error only if it has written nothing.
-func (p putRequest) correctEntries(ctx context.Context, h *records.Hosted, entries []records.Record) ([]records.Done, error) {
+// writeEntries returns an error only if it has written nothing.
+func (p putRequest) writeEntries(ctx context.Context, h *records.Hosted, entries []records.Record) ([]records.Done, error) {
 	id := wire.NewID(entries[0].Kind, entries[0].Key)
 	if err := h.CheckKey(id.Key()); err != nil {
 		return nil, refusal{err}
