@@ -240,7 +240,7 @@ func (p program) runAdminCommand(ctx context.Context, c adminCommand, args []str
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 
-	operator, err := p.operate(ctx, cluster.Config{
+	operator, err := p.connectAsAdmin(ctx, cluster.Config{
 		Silos:        o.silos,
 		Listen:       o.listen,
 		TLS:          o.tls,

@@ -74,7 +74,7 @@ func give(t *testing.T, to *scripted, terminal bool, answer string, args ...stri
 		getenv: func(name string) string {
 			return map[string]string{silosEnvVar: "a:1", secretEnvVar: "by variable"}[name]
 		},
-		operate: func(_ context.Context, c cluster.Config, secret string) (admin, error) {
+		connectAsAdmin: func(_ context.Context, c cluster.Config, secret string) (admin, error) {
 			shown = c.Silos + " " + secret
 			return to, nil
 		},
@@ -267,7 +267,7 @@ func TestOperatorsByCertificate(t *testing.T) {
 	} {
 		var out, errs bytes.Buffer
 		p := program{stdout: &out, stderr: &errs, getenv: func(string) string { return "" },
-			operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
+			connectAsAdmin: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 				return cluster.Operate(ctx, c, secret)
 			}}
 

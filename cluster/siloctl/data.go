@@ -178,7 +178,7 @@ func (r *dataInvocation) open(ctx context.Context) (*cluster.Data, error) {
 		return nil, usageError("--secret-file: " + err.Error())
 	}
 
-	operator, err := r.operate(ctx, cluster.Config{
+	operator, err := r.connectAsAdmin(ctx, cluster.Config{
 		Silos:        r.silos,
 		Listen:       r.listen,
 		TLS:          r.tls,

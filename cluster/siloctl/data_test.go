@@ -46,7 +46,7 @@ func siloWith(t *testing.T, config silo.Config) (*silo.Silo, func(code int, args
 
 		var out bytes.Buffer
 		p := program{stdin: strings.NewReader("\ufeff12\r\n"), stdout: &out, stderr: &out, getenv: func(string) string { return "" },
-			operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
+			connectAsAdmin: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 				c.Listen = "operator:1"
 				c.Network = config.Network.Messages
 				return cluster.Operate(ctx, c, secret)

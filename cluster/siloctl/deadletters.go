@@ -155,7 +155,7 @@ func (p program) deadLetters(ctx context.Context, args []string) int {
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 
-	operator, err := p.operate(ctx, cluster.Config{
+	operator, err := p.connectAsAdmin(ctx, cluster.Config{
 		Silos:        o.silos,
 		Listen:       o.listen,
 		TLS:          o.tls,
@@ -386,10 +386,10 @@ func (p program) printJSON(document any) error {
 	return e.Encode(document)
 }
 
-func deadLettersText(letters []cluster.DeadLetter) string {
+func deadLettersText(deadLetters []cluster.DeadLetter) string {
 	var out strings.Builder
 	t := newTable("id", "source", "grain", "method", "due (UTC)", "given up (UTC)", "tries", "last error")
-	for _, l := range letters {
+	for _, l := range deadLetters {
 		source, problem := printable(l.Source), printable(l.Error)
 		if l.Stream != "" {
 			source += " of " + printable(l.Stream)
@@ -409,7 +409,7 @@ func deadLettersText(letters []cluster.DeadLetter) string {
 		})
 	}
 
-	if len(letters) > 0 {
+	if len(deadLetters) > 0 {
 		render(&out, t)
 	}
 

@@ -60,7 +60,7 @@ func TestDeadLetters(t *testing.T) {
 
 			var out, errs bytes.Buffer
 			p := program{stdout: &out, stderr: &errs, getenv: func(name string) string { return env[name] },
-				operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
+				connectAsAdmin: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 					c.Listen = "operator:1"
 					c.Network = network.Messages
 					return cluster.Operate(ctx, c, secret)

@@ -140,8 +140,9 @@
 // a CSV file that has a header and no rows. It rejects a completely empty file, unless you pass --allow-empty.
 //
 // Only a silo can migrate the values of a variable, and export --backup contacts no silo. So if a variable in the backup has
-// values that are not migrated yet, export writes the whole variable in the old version, with a problem. Import rejects a
-// variable that has a problem. To get a file that you can import, restore the backup, and export from the restored cluster.
+// values that are not migrated yet, export writes the whole variable in the old version, and says so in the field "problem".
+// Import rejects a variable that has that field. To get a file that you can import, restore the backup, and export from the
+// restored cluster.
 //
 // An MVRegister is exported with all its concurrent values. Before you import it, remove all but one from the file.
 //
@@ -151,8 +152,8 @@
 //
 // Before an import sends a line, it records the line in FILE.progress, identified by its state and its value. When the command is
 // run again, it only compares those lines with their states, and keeps a state that the application has changed or cleared. It
-// removes the progress file at the end, unless a line is in doubt or was kept in this way. It refuses a progress file that
-// belongs to another cluster.
+// removes the progress file at the end, unless a line is in doubt or was left unapplied in this way. It refuses a progress file
+// that belongs to another cluster.
 package main
 
 // For maintainers.
@@ -173,11 +174,12 @@ package main
 //   - An admin command is a command that changes the cluster, or backs it up. The JSON output calls it an "order".
 //   - A store is the data directory of a silo. Its id identifies the silo across restarts.
 //   - A kind is a grain type, a variable or a saga. A state is one stored field of a grain.
-//   - A record (cluster.Record) is one stored value as JSON. Its tag identifies that value, so that put and import replace only
-//     what was read.
+//   - A record (cluster.Record) is one stored value as JSON. Its tag identifies that value, like an HTTP ETag, so that put and
+//     import replace only what was read.
 //   - A tick is one firing of a reminder.
 //   - A run is one execution of a saga, except where it is a run of a command.
 //   - The entries of a map or a set are its elements. With --entries, each is one row of a CSV file.
-//   - A line of an import is kept if its stored state differs from the line, and is left as it is.
+//   - A line of an import is unapplied if its stored state differs from the line, and is left as it is. The output calls that
+//     outcome "kept".
 //   - An erasure deletes data, and then purges it from the disks of all silos.
 //   - A global variable is a variable that all linked regions share.

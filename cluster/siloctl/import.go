@@ -125,7 +125,7 @@ type importSummary struct {
 }
 
 const (
-	maxListedKeptLines = 10
+	maxListedUnappliedLines = 10
 	// maxBatchRows and maxBatchBytes bound the size of a batch, which is stored between two progress reports. With --entries, the
 	// limit on rows is records.MostEntries.
 	maxBatchRows, maxBatchBytes = 1024, 16 << 20
@@ -207,8 +207,8 @@ func importFile(ctx context.Context, r *dataInvocation) (err error) {
 	return errors.Join(in.report(), in.explain(err), in.progress.close(err == nil && !keepProgress))
 }
 
-// checkOnly finishes an import with --check. It only reads the progress file. Lines that would be kept are not an error, because
-// scripts import a file once it has passed the check.
+// checkOnly finishes an import with --check. It only reads the progress file. Lines that would not be applied are not an error,
+// because scripts import a file once it has passed the check.
 func (in *importer) checkOnly(ctx context.Context, progressPath, clusterID string) error {
 	earlier, err := readProgress(progressPath, clusterID)
 	if err != nil {
@@ -256,7 +256,7 @@ func (in *importer) subject(row files.Row) string {
 	return fmt.Sprintf("the state of %.100q", row.Key)
 }
 
-// explain returns the command's error, with advice. Lines that were kept or are in doubt cause an error even if err is nil.
+// explain returns the command's error, with advice. Lines that were not applied or are in doubt cause an error even if err is nil.
 func (in *importer) explain(err error) error {
 	switch d := in.summary; {
 	case err != nil:
@@ -280,9 +280,9 @@ func (in *importer) explain(err error) error {
 	return nil
 }
 
-// reportKept prints why a line was not stored, for the first maxListedKeptLines such lines.
-func (in *importer) reportKept(row files.Row, result cluster.PutResult, earlier lineStage) {
-	if len(in.summary.KeptLines) == maxListedKeptLines {
+// reportUnapplied prints why a line was not stored, for the first maxListedUnappliedLines such lines.
+func (in *importer) reportUnapplied(row files.Row, result cluster.PutResult, earlier lineStage) {
+	if len(in.summary.KeptLines) == maxListedUnappliedLines {
 		return
 	}
 
@@ -668,7 +668,7 @@ func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 
 		if result.Outcome == cluster.Kept {
 			in.changedSinceEarlierRun = in.changedSinceEarlierRun || earlier[i] == lineDone
-			in.reportKept(rows[i], result, earlier[i])
+			in.reportUnapplied(rows[i], result, earlier[i])
 		}
 
 		if result.Outcome == cluster.InDoubt {

@@ -39,7 +39,7 @@ func main() {
 	p := program{
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, inspect: cluster.Inspect, connect: connect,
 		interactive: term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stderr.Fd())),
-		operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
+		connectAsAdmin: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 			return cluster.Operate(ctx, c, secret)
 		},
 	}
@@ -55,7 +55,7 @@ type program struct {
 	interactive    bool // stdin and stderr are a terminal
 	getenv         func(string) string
 	inspect        func(context.Context, cluster.Config, cluster.Inspection) (*cluster.Report, error)
-	operate        func(ctx context.Context, c cluster.Config, secret string) (admin, error)
+	connectAsAdmin func(ctx context.Context, c cluster.Config, secret string) (admin, error)
 	connect        func(context.Context, cluster.Config) (c *cluster.Client, disconnect func() error, err error)
 }
 

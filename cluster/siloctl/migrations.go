@@ -81,7 +81,7 @@ func (p program) migrations(ctx context.Context, args []string) int {
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 
-	operator, err := p.operate(ctx, cluster.Config{
+	operator, err := p.connectAsAdmin(ctx, cluster.Config{
 		Silos:        o.silos,
 		Listen:       o.listen,
 		TLS:          o.tls,

@@ -32,7 +32,7 @@ func askMigrations(t *testing.T, answers []cluster.Migrations, args ...string) (
 		var out, errs bytes.Buffer
 		p := program{
 			stdout: &out, stderr: &errs, getenv: func(string) string { return "a:1" },
-			operate: func(context.Context, cluster.Config, string) (admin, error) {
+			connectAsAdmin: func(context.Context, cluster.Config, string) (admin, error) {
 				return &migrating{answers: answers}, nil
 			},
 		}

@@ -96,7 +96,7 @@ func (p program) recoverCluster(ctx context.Context, args []string) int {
 	}
 
 	var document recoverDocument
-	err := p.surveyAndPrepare(ctx, o, &document)
+	err := p.inspectAndPrepare(ctx, o, &document)
 	if err != nil {
 		document.Problem = err.Error()
 	}
@@ -111,8 +111,8 @@ func (p program) recoverCluster(ctx context.Context, args []string) int {
 	return exitHealthy
 }
 
-// surveyAndPrepare does the work of recover, and records its results in document.
-func (p program) surveyAndPrepare(ctx context.Context, o recoverOptions, document *recoverDocument) error {
+// inspectAndPrepare does the work of recover, and records its results in document.
+func (p program) inspectAndPrepare(ctx context.Context, o recoverOptions, document *recoverDocument) error {
 	survey, err := survivors.Open(o.dirs)
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func (p program) surveyAndPrepare(ctx context.Context, o recoverOptions, documen
 			text = p.stderr
 		}
 	}
-	printSurvey(text, &survey.Report)
+	printRecoveryReport(text, &survey.Report)
 
 	if o.to == "" {
 		fmt.Fprintln(text, "\nNothing was changed. To recover, repeat the command with --to and a new data directory.")
@@ -184,7 +184,7 @@ func (p program) prepareRecovery(ctx context.Context, o recoverOptions, survey *
 	})
 }
 
-func printSurvey(w io.Writer, r *survivors.Report) {
+func printRecoveryReport(w io.Writer, r *survivors.Report) {
 	fmt.Fprintf(w, "Cluster %s: %d of %d silos survive.\n", printable(r.Cluster), len(r.Survivors), len(r.Survivors)+len(r.Lost))
 
 	silos := newTable("silo", "store", "directory", "last contact with a leader")

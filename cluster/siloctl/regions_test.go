@@ -45,7 +45,7 @@ func TestOrdersForRegionsAskFirst(t *testing.T) {
 		to := new(linked)
 		p := program{
 			stdin: strings.NewReader(c.typed), stdout: &out, stderr: &out, interactive: c.typed != "", getenv: func(string) string { return "" },
-			operate: func(context.Context, cluster.Config, string) (admin, error) { return to, nil },
+			connectAsAdmin: func(context.Context, cluster.Config, string) (admin, error) { return to, nil },
 		}
 		require.Equal(t, c.code, p.run(t.Context(), strings.Fields(c.line+" --silos 127.0.0.1:1")), c.line)
 		require.Equal(t, c.orders, to.orders, c.line)

@@ -25,9 +25,9 @@ type branch struct {
 
 // isMissingIn reports whether the other ledger certainly lacks its branch of the transaction. When a ledger answers
 // commit.Recall, a query for an outcome, the result Done means that the ledger has never seen the attempt.
-func (p branch) isMissingIn(other *commit.Ledger) bool {
-	outcome := commit.Recall(other, p.attempt)
-	if p.isCoordinating {
+func (b branch) isMissingIn(other *commit.Ledger) bool {
+	outcome := commit.Recall(other, b.attempt)
+	if b.isCoordinating {
 		return outcome == commit.Done
 	}
 
@@ -37,9 +37,9 @@ func (p branch) isMissingIn(other *commit.Ledger) bool {
 // firstUnmatched returns the position at which a ledger first has a branch of a transaction that another ledger certainly lacks. It
 // returns math.MaxUint64 if there is none.
 func (r *recovery) firstUnmatched(number int) uint64 {
-	for _, p := range r.branches[number] {
-		if p.other < len(r.ledgers) && !r.isMissing(p.other) && p.isMissingIn(r.ledgers[p.other]) {
-			return p.position
+	for _, b := range r.branches[number] {
+		if b.other < len(r.ledgers) && !r.isMissing(b.other) && b.isMissingIn(r.ledgers[b.other]) {
+			return b.position
 		}
 	}
 

@@ -21,12 +21,12 @@ import (
 // not know. Release 0.4 knows no control messages, so a sender writes them only if the request has the option wantsControl
 // (handshake.go).
 //
-// The stream begins with a statusMessage, which is repeated for watch.go. A profileMessage contains a versions.Profile, which
-// describes a region's global variables and their schemas. The sender sends its own profile first, and then the profiles that it
-// has of other regions, because it forwards their writes too. A profile is sent again when it changes. A build is recorded in the
-// ledger before it writes, and the receiver stores a profile before it continues reading. So no write is checked before the
-// schema that it was made with has arrived. After the profiles, a builtinMessage names each built-in variable that the sender's
-// ledger has registered (builtin.go).
+// The stream begins with a statusMessage, which is repeated so that the receiver can detect problems (monitor.go). A
+// profileMessage contains a versions.Profile, which describes a region's global variables and their schemas. The sender sends its
+// own profile first, and then the profiles that it has of other regions, because it forwards their writes too. A profile is sent
+// again when it changes. A build is recorded in the ledger before it writes, and the receiver stores a profile before it
+// continues reading. So no write is checked before the schema that it was made with has arrived. After the profiles, a
+// builtinMessage names each built-in variable that the sender's ledger has registered (builtin.go).
 
 const (
 	statusMessage, profileMessage, builtinMessage = 1, 2, 3
@@ -65,7 +65,7 @@ func (w *controlWriter) due(s *Regions, now time.Duration, frame []byte) (messag
 		status := senderStatus{Clock: time.Now().UTC(), Linked: linked}
 		if linked {
 			status.Fetches, status.Has, status.InTransfer = other.ID.Cluster, r.Has(), r.Stage.Sender != ""
-			s.recordProblems(w.caller) // the problems that the caller reports (watch.go) stay valid while the stream lasts
+			s.recordProblems(w.caller) // the problems that the caller reports (monitor.go) stay valid while the stream lasts
 		}
 
 		encoded, err := json.Marshal(status)
@@ -119,21 +119,21 @@ type controlReader struct {
 }
 
 // nextFrame returns the next frame of the link, after handling the control messages that precede it.
-func (n *controlReader) nextFrame(ctx context.Context, frames *frameCipher, body io.Reader) ([]byte, error) {
+func (c *controlReader) nextFrame(ctx context.Context, frames *frameCipher, body io.Reader) ([]byte, error) {
 	for {
 		b, err := frames.read(body)
 		switch isControl := len(b) >= 2 && b[0] == 0; {
 		case err != nil:
 		case !isControl && frames.count == 1:
-			return b, n.forgetDeclared(ctx)
+			return b, c.forgetDeclared(ctx)
 		case !isControl:
 			return b, nil
 		case b[1] == statusMessage:
-			err = n.handleStatus(b[2:])
+			err = c.handleStatus(b[2:])
 		case b[1] == profileMessage:
-			err = n.handleProfile(ctx, b[2:])
-		case b[1] == builtinMessage && n.admitted:
-			err = n.ensureGlobal(ctx, string(b[2:]))
+			err = c.handleProfile(ctx, b[2:])
+		case b[1] == builtinMessage && c.admitted:
+			err = c.ensureGlobal(ctx, string(b[2:]))
 		}
 
 		if err != nil {
@@ -142,39 +142,39 @@ func (n *controlReader) nextFrame(ctx context.Context, frames *frameCipher, body
 	}
 }
 
-func (n *controlReader) handleStatus(encoded []byte) error {
+func (c *controlReader) handleStatus(encoded []byte) error {
 	var status senderStatus
 	if err := json.Unmarshal(encoded, &status); err != nil {
-		return n.invalid(err)
+		return c.invalid(err)
 	}
 
-	n.recordStatus(n.sender, status)
+	c.recordStatus(c.sender, status)
 	return nil
 }
 
-func (n *controlReader) invalid(err error) error {
-	return commit.LinkInvalid.Errorf("a message of region %q cannot be read: %v. Run the same release in all regions", n.sender, err)
+func (c *controlReader) invalid(err error) error {
+	return commit.LinkInvalid.Errorf("a message of region %q cannot be read: %v. Run the same release in all regions", c.sender, err)
 }
 
 // handleProfile stores the sender's own profile, or a forwarded profile that is newer than the stored one.
-func (n *controlReader) handleProfile(ctx context.Context, encoded []byte) error {
+func (c *controlReader) handleProfile(ctx context.Context, encoded []byte) error {
 	p, err := versions.DecodeProfile(encoded)
 	if err != nil {
-		return n.invalid(err)
+		return c.invalid(err)
 	}
 
-	_, refused := n.Ledger.ExportNothing(p.ID) // the ledger admits the same clusters in both directions
-	n.profiles++
-	if n.profiles == 1 {
-		n.admitted = refused == nil && p.ID.Name == n.sender
+	_, refused := c.Ledger.ExportNothing(p.ID) // the ledger admits the same clusters in both directions
+	c.profiles++
+	if c.profiles == 1 {
+		c.admitted = refused == nil && p.ID.Name == c.sender
 	}
 
-	if !n.admitted || refused != nil { // if the sender itself is refused, the link rejects its frames and reports why
+	if !c.admitted || refused != nil { // if the sender itself is refused, the link rejects its frames and reports why
 		return nil
 	}
 
-	return n.updateProfile(ctx, p.ID.Name, func(stored []byte) []byte {
-		if old, err := versions.DecodeProfile(stored); err == nil && p.ID.Name != n.sender && !p.IsNewer(old) {
+	return c.updateProfile(ctx, p.ID.Name, func(stored []byte) []byte {
+		if old, err := versions.DecodeProfile(stored); err == nil && p.ID.Name != c.sender && !p.IsNewer(old) {
 			return stored
 		}
 		return encoded
@@ -183,8 +183,8 @@ func (n *controlReader) handleProfile(ctx context.Context, encoded []byte) error
 
 // forgetDeclared handles a sender of release 0.4, whose region may have been rolled back to that release. What that region
 // declares is no longer known. Its earlier schemas stay, because the values written with them still exist.
-func (n *controlReader) forgetDeclared(ctx context.Context) error {
-	return n.updateProfile(ctx, n.sender, func(stored []byte) []byte {
+func (c *controlReader) forgetDeclared(ctx context.Context) error {
+	return c.updateProfile(ctx, c.sender, func(stored []byte) []byte {
 		p, err := versions.DecodeProfile(stored)
 		if err != nil || p.Declared == nil {
 			return stored

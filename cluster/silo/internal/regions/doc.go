@@ -12,7 +12,7 @@
 //	serve.go              answers the streams of other regions, on any silo
 //	handshake.go          the headers and frames of a stream, and their authentication
 //	control_messages.go   what a sender adds between frames: its status, and the schemas of regions
-//	watch.go              detects regions that do not fetch, clock skew, and conflicting schemas
+//	monitor.go            detects regions that do not fetch, clock skew, and conflicting schemas
 //
 // Package hosts calls [Open], and package silo calls [Regions.Start] when the silo serves. The variable host calls Regions, as a
 // variablehost.Region, for each use of a global variable.

@@ -60,8 +60,8 @@ func newHandshake(from string, body []byte, options ...string) handshake {
 	return handshake{from, strconv.FormatInt(time.Now().Unix(), 10), nonce, sumOf(body)}
 }
 
-func (g handshake) has(option string) bool {
-	return slices.Contains(strings.Split(g.nonce, ".")[1:], option)
+func (h handshake) has(option string) bool {
+	return slices.Contains(strings.Split(h.nonce, ".")[1:], option)
 }
 
 func sumOf(body []byte) string {
@@ -70,59 +70,59 @@ func sumOf(body []byte) string {
 }
 
 // sign returns an HMAC of the handshake and of strings that state its purpose.
-func (g handshake) sign(secret string, purpose ...string) []byte {
+func (h handshake) sign(secret string, purpose ...string) []byte {
 	mac := hmac.New(sha256.New, []byte(secret))
-	for _, text := range append(purpose, g.from, g.time, g.nonce, g.sum) {
+	for _, text := range append(purpose, h.from, h.time, h.nonce, h.sum) {
 		mac.Write(append(binary.AppendUvarint(nil, uint64(len(text))), text...))
 	}
 	return mac.Sum(nil)
 }
 
-func (g handshake) proof(secret string) string { return hex.EncodeToString(g.sign(secret, "request")) }
+func (h handshake) proof(secret string) string { return hex.EncodeToString(h.sign(secret, "request")) }
 
 // header returns the value of a request's header.
-func (g handshake) header(secrets []string) string {
-	values := url.Values{"from": {g.from}, "time": {g.time}, "nonce": {g.nonce}, "sum": {g.sum}}
+func (h handshake) header(secrets []string) string {
+	values := url.Values{"from": {h.from}, "time": {h.time}, "nonce": {h.nonce}, "sum": {h.sum}}
 	for _, secret := range secrets {
-		values.Add("proof", g.proof(secret))
+		values.Add("proof", h.proof(secret))
 	}
 	return values.Encode()
 }
 
 // admit checks the header of a request. It returns the header of the response, and the cipher that encrypts its frames.
-func admit(text string, secrets []string) (g handshake, responseHeader string, _ *frameCipher, _ error) {
+func admit(text string, secrets []string) (h handshake, responseHeader string, _ *frameCipher, _ error) {
 	if len(text) > maxHeaderBytes {
-		return g, "", nil, errNoSecret
+		return h, "", nil, errNoSecret
 	}
 
 	values, _ := url.ParseQuery(text) // on a parse error, the missing values make the proof fail
-	g = handshake{values.Get("from"), values.Get("time"), values.Get("nonce"), values.Get("sum")}
+	h = handshake{values.Get("from"), values.Get("time"), values.Get("nonce"), values.Get("sum")}
 	for _, secret := range secrets {
-		want := []byte(g.proof(secret))
+		want := []byte(h.proof(secret))
 		i := slices.IndexFunc(values["proof"], func(proof string) bool { return hmac.Equal([]byte(proof), want) })
 		if i < 0 {
 			continue
 		}
-		if seconds, _ := strconv.ParseInt(g.time, 10, 64); time.Since(time.Unix(seconds, 0)).Abs() > clockTolerance {
-			return g, "", nil, errClock
+		if seconds, _ := strconv.ParseInt(h.time, 10, 64); time.Since(time.Unix(seconds, 0)).Abs() > clockTolerance {
+			return h, "", nil, errClock
 		}
 
 		nonce := rand.Text()
-		return g, url.Values{"secret": {strconv.Itoa(i)}, "nonce": {nonce}}.Encode(), g.frames(secret, nonce), nil
+		return h, url.Values{"secret": {strconv.Itoa(i)}, "nonce": {nonce}}.Encode(), h.frames(secret, nonce), nil
 	}
 
-	return g, "", nil, errNoSecret
+	return h, "", nil, errNoSecret
 }
 
 // parseResponse parses the header of the response, and returns the cipher that decrypts its frames.
-func (g handshake) parseResponse(text string, secrets []string) (*frameCipher, error) {
+func (h handshake) parseResponse(text string, secrets []string) (*frameCipher, error) {
 	values, _ := url.ParseQuery(text)
 	i, err := strconv.Atoi(values.Get("secret"))
 	if err != nil || i < 0 || i >= len(secrets) || values.Get("nonce") == "" {
 		return nil, errForged
 	}
 
-	return g.frames(secrets[i], values.Get("nonce")), nil
+	return h.frames(secrets[i], values.Get("nonce")), nil
 }
 
 // frameCipher encrypts (seals) or decrypts (opens) the frames of one stream, in order.
@@ -131,8 +131,8 @@ type frameCipher struct {
 	count  uint64
 }
 
-func (g handshake) frames(secret, nonce string) *frameCipher {
-	block, _ := aes.NewCipher(g.sign(secret, "frames", nonce)) // the key has a valid length
+func (h handshake) frames(secret, nonce string) *frameCipher {
+	block, _ := aes.NewCipher(h.sign(secret, "frames", nonce)) // the key has a valid length
 	gcm, _ := cipher.NewGCM(block)
 	return &frameCipher{cipher: gcm}
 }

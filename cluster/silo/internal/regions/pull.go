@@ -143,8 +143,8 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 	}
 
 	problems := p.problemsWith(e.Region)
-	g := newHandshake(p.Settings.Name, e.Request, append([]string{wantsControl}, problems...)...)
-	request.Header = http.Header{header: {g.header(secrets)}, "Content-Type": {binaryType}, "Accept-Encoding": {"identity"}}
+	ownHandshake := newHandshake(p.Settings.Name, e.Request, append([]string{wantsControl}, problems...)...)
+	request.Header = http.Header{header: {ownHandshake.header(secrets)}, "Content-Type": {binaryType}, "Accept-Encoding": {"identity"}}
 	request.Close = true // the next attempt gets a new connection, and perhaps another silo
 	response, err := cmp.Or(p.Settings.Transport, http.DefaultTransport).RoundTrip(request)
 	if err != nil {
@@ -156,7 +156,7 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 		return refusalOf(e.Region, response)
 	}
 
-	frames, err := g.parseResponse(response.Header.Get(header), secrets)
+	frames, err := ownHandshake.parseResponse(response.Header.Get(header), secrets)
 	reader := &controlReader{Regions: p.Regions, sender: e.Region}
 	for err == nil {
 		select {
@@ -165,7 +165,7 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 			return ctx.Err()
 		}
 
-		// Problems (watch.go) are sent only in a request, so the stream must be reopened when they change. A transfer is not
+		// Problems (monitor.go) are sent only in a request, so the stream must be reopened when they change. A transfer is not
 		// interrupted for that, because it would then have to resend a variable.
 		if !slices.Equal(problems, p.problemsWith(e.Region)) && p.state.Load().Stage.Sender != e.Region {
 			return commit.LinkGap.Errorf("the stream is opened again with other options")

@@ -104,8 +104,8 @@ func (s *Regions) stopWaiting() error {
 	return s.writeRecord(rec, version)
 }
 
-// facts returns the inputs from which the record is computed. links is nil on a silo that does not run the links.
-func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts {
+// recordInputs returns the inputs from which the record is computed. links is nil on a silo that does not run the links.
+func (s *Regions) recordInputs(links []region.Status, members *view.Table) region.Facts {
 	ledger := s.Ledger
 	f := region.Facts{Links: links, Replicas: s.minReplicas(), Era: ledger.Era()}
 	for _, m := range members.Keepers() {
@@ -125,9 +125,9 @@ func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts
 	return f
 }
 
-// reconcile rewrites the record if the facts have changed it.
+// reconcile rewrites the record if the current inputs change it.
 func (s *Regions) reconcile(links []region.Status) error {
-	f := s.facts(links, s.Views.Current())
+	f := s.recordInputs(links, s.Views.Current())
 	rec, version := region.ReadRecord(s.Ledger)
 	if next := rec.Review(f); !bytes.Equal(next.Encode(), rec.Encode()) {
 		return s.writeRecord(next, version)

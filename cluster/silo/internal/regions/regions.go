@@ -90,9 +90,9 @@ type Regions struct {
 
 	// serving is read-locked by each responder, except while the responder is sending. So no responder uses the ledger after the
 	// incarnation has closed it.
-	serving sync.RWMutex
-	streams sync.Map // the nonces of the requests that are being answered, as keys
-	watches watches
+	serving        sync.RWMutex
+	streams        sync.Map // the nonces of the requests that are being answered, as keys
+	problemTracker problemTracker
 }
 
 // Open creates the Regions, or returns nil if there are neither global variables nor settings. It starts no background work.
@@ -109,7 +109,7 @@ func Open(c Config) *Regions {
 	}
 
 	s.Settings = cmp.Or(c.Settings, &Settings{})
-	s.watches = watches{senders: map[string]senderWatch{}, received: map[linkProblem]time.Time{}}
+	s.problemTracker = problemTracker{senders: map[string]senderMonitor{}, received: map[linkProblem]time.Time{}}
 	s.state.Store(&state{replaced: make(chan struct{})})
 	c.Variables.SetRegion(s)
 
@@ -148,7 +148,7 @@ func (s *Regions) Start() {
 	failing := s.Health.Chore("region", "the ledger does not accept the settings of the region, so global variables may not work",
 		"See the cause, and whether the ledger has a leader")
 	s.Health.Watch(s.examine)
-	s.Health.Watch(s.examineWatches)
+	s.Health.Watch(s.examineProblems)
 	s.Health.Watch(s.examineSchemas)
 	s.Life.Go(s.followLedger)
 	s.Life.Go(s.maintainRecord)

@@ -23,7 +23,7 @@ import (
 //   - Stuck reports that several streams in a row have ended at the same point of a transfer.
 //   - Silence is the time since the last frame.
 
-// logNearlyFull is the fraction of its size limit at which the log causes a health warning.
+// logNearlyFull is the fraction of its size limit at which the log of writes kept for other regions causes a health warning.
 const logNearlyFull = 0.8
 
 // linkCondition describes the state of a link. Unless the link works or is removed, problem describes what is wrong, and advice

@@ -60,13 +60,13 @@ func (r republisher) Loss(ctx context.Context) (variablehost.Loss, error) {
 	// position, which the next reconciliation adds.
 	repair := r.readState().record.Repair
 	lacksPosition := repair.Losses > 0 && repair.LostAt == 0
-	mayGrow := repair.Outage || lacksPosition || repair.Overlooks(r.facts(nil, r.Views.Current()))
+	mayGrow := repair.Outage || lacksPosition || repair.Overlooks(r.recordInputs(nil, r.Views.Current()))
 
 	return variablehost.Loss{UpTo: repair.LostAt, MayGrow: mayGrow, AsOf: pos}, nil
 }
 
 func (r republisher) Append(ctx context.Context, c commit.Republish) error {
-	if !r.readState().isOpen() {
+	if !r.readState().isUsable() {
 		return errRepublishLater
 	}
 

@@ -39,7 +39,7 @@ type Handler struct {
 
 // ServeHTTP implements http.Handler. A caller without a secret costs only a few hashes of its header.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	g, responseHeader, frames, err := admit(r.Header.Get(header), h.Secrets)
+	callerHandshake, responseHeader, frames, err := admit(r.Header.Get(header), h.Secrets)
 	if err != nil {
 		w.Header().Set("Connection", "close") // otherwise the server would read the body
 		http.Error(w, err.Error(), http.StatusForbidden)
@@ -54,16 +54,16 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	// An attacker who has recorded a request could replay it. This check allows only one stream per request at a time on this
 	// silo.
-	if _, repeated := s.streams.LoadOrStore(g.nonce, nil); repeated {
+	if _, repeated := s.streams.LoadOrStore(callerHandshake.nonce, nil); repeated {
 		http.Error(w, "the request is being answered already", http.StatusConflict)
 		return
 	}
-	defer s.streams.Delete(g.nonce)
+	defer s.streams.Delete(callerHandshake.nonce)
 
 	controller := http.NewResponseController(w) // if the writer does not support deadlines, none apply
 	_ = controller.SetReadDeadline(time.Now().Add(bodyTimeout))
 	request, err := io.ReadAll(http.MaxBytesReader(w, r.Body, region.MaxRequest))
-	if err != nil || sumOf(request) != g.sum {
+	if err != nil || sumOf(request) != callerHandshake.sum {
 		http.Error(w, "the body is not that of the header", http.StatusBadRequest)
 		return
 	}
@@ -83,13 +83,13 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.serving.RUnlock()
 
 	if s.Life.Err() == nil {
-		a := &responder{Regions: s, ctx: ctx, w: w, controller: controller, frames: frames, seen: s.state.Load(), start: s.Views.Lull.Now()}
-		if g.has(wantsControl) {
-			a.controlWriter = &controlWriter{caller: g}
+		resp := &responder{Regions: s, ctx: ctx, w: w, controller: controller, frames: frames, seen: s.state.Load(), start: s.Views.Lull.Now()}
+		if callerHandshake.has(wantsControl) {
+			resp.controlWriter = &controlWriter{caller: callerHandshake}
 		}
 
-		err = region.Serve(region.Sender{Ledger: s.Ledger, Host: a, Caller: g.from, FrameBytes: s.FrameBytes, Page: s.Page}, request)
-		s.Logger.Debug("a stream to another region has ended", "region", g.from, "error", err)
+		err = region.Serve(region.Sender{Ledger: s.Ledger, Host: resp, Caller: callerHandshake.from, FrameBytes: s.FrameBytes, Page: s.Page}, request)
+		s.Logger.Debug("a stream to another region has ended", "region", callerHandshake.from, "error", err)
 	}
 }
 
@@ -125,104 +125,104 @@ type responder struct {
 }
 
 // Now implements region.Host.
-func (a *responder) Now() time.Duration { return a.Views.Lull.Now().Sub(a.start) }
+func (resp *responder) Now() time.Duration { return resp.Views.Lull.Now().Sub(resp.start) }
 
 // Send implements region.Host.
-func (a *responder) Send(frame []byte) error {
+func (resp *responder) Send(frame []byte) error {
 	var sealed []byte
-	if a.controlWriter != nil {
-		messages, err := a.controlWriter.due(a.Regions, a.Now(), frame)
+	if resp.controlWriter != nil {
+		messages, err := resp.controlWriter.due(resp.Regions, resp.Now(), frame)
 		if err != nil {
 			return err
 		}
 
 		for _, message := range messages {
-			sealed = a.frames.seal(sealed, message)
+			sealed = resp.frames.seal(sealed, message)
 		}
 	}
 
-	if err := a.write(a.frames.seal(sealed, frame)); err != nil {
+	if err := resp.write(resp.frames.seal(sealed, frame)); err != nil {
 		return err
 	}
 
-	return a.ctx.Err() // the ledger may have been closed meanwhile
+	return resp.ctx.Err() // the ledger may have been closed meanwhile
 }
 
-func (a *responder) write(sealed []byte) error {
-	a.serving.RUnlock() // a receiver that does not read must not keep the silo from stopping
-	defer a.serving.RLock()
+func (resp *responder) write(sealed []byte) error {
+	resp.serving.RUnlock() // a receiver that does not read must not keep the silo from stopping
+	defer resp.serving.RLock()
 
-	_ = a.controller.SetWriteDeadline(time.Now().Add(sendTimeout + region.TimeFor(uint64(len(sealed)))))
+	_ = resp.controller.SetWriteDeadline(time.Now().Add(sendTimeout + region.TimeFor(uint64(len(sealed)))))
 	interrupted := make(chan struct{})
-	stop := context.AfterFunc(a.ctx, func() { // Write does not see the context
-		_ = a.controller.SetWriteDeadline(time.Now())
+	stop := context.AfterFunc(resp.ctx, func() { // Write does not see the context
+		_ = resp.controller.SetWriteDeadline(time.Now())
 		close(interrupted)
 	})
 
 	defer func() {
 		if stop() {
-			_ = a.controller.SetWriteDeadline(time.Time{})
+			_ = resp.controller.SetWriteDeadline(time.Time{})
 		} else {
 			<-interrupted // the writer must not be used after the handler has returned
 		}
 	}()
 
-	_, err := a.w.Write(sealed)
+	_, err := resp.w.Write(sealed)
 	if err == nil {
-		err = a.controller.Flush()
+		err = resp.controller.Flush()
 	}
 
 	return err
 }
 
 // Await implements region.Host. It returns when the ledger's region has changed since the last return, or after d.
-func (a *responder) Await(d time.Duration) error {
+func (resp *responder) Await(d time.Duration) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()
 
 	select {
-	case <-a.seen.replaced:
-	case <-a.Views.Lull.Tick(tick):
-	case <-a.ctx.Done():
+	case <-resp.seen.replaced:
+	case <-resp.Views.Lull.Tick(tick):
+	case <-resp.ctx.Done():
 	}
 
-	a.seen = a.state.Load()
-	return a.ctx.Err()
+	resp.seen = resp.state.Load()
+	return resp.ctx.Err()
 }
 
 // CatchUp implements region.Host.
-func (a *responder) CatchUp() error {
-	_, err := a.Regions.CatchUp(a.ctx)
+func (resp *responder) CatchUp() error {
+	_, err := resp.Regions.CatchUp(resp.ctx)
 	return err
 }
 
 // States implements region.Host. It reads the variables for a transfer. Its errors go to the other region, so they name no
 // key.
-func (a *responder) States(variables []wire.ID, pos uint64, limit int, each func(wire.ID, []byte) error) error {
+func (resp *responder) States(variables []wire.ID, pos uint64, limit int, each func(wire.ID, []byte) error) error {
 	var checked *view.Table
 	for _, id := range variables {
-		ctx, cancel := context.WithTimeout(a.ctx, sendTimeout)
-		deltas, err := a.Variables.Export(ctx, id, pos, limit)
+		ctx, cancel := context.WithTimeout(resp.ctx, sendTimeout)
+		deltas, err := resp.Variables.Export(ctx, id, pos, limit)
 		cancel()
 
 		if errors.Is(err, wire.ErrNoSuchKind) {
 			return commit.LinkLacks.Errorf("a silo of region %q lacks the global variable %.100q, so it cannot send states. "+
 				"Give all its silos a build that has it, or run siloctl drop-global",
-				a.Settings.Name, id.Kind())
+				resp.Settings.Name, id.Kind())
 		} else if err != nil { // the error's text contains the key
-			return cmp.Or[error](a.ctx.Err(), commit.LinkUnreachable.Errorf("region %q cannot read a variable of %.100q, "+
+			return cmp.Or[error](resp.ctx.Err(), commit.LinkUnreachable.Errorf("region %q cannot read a variable of %.100q, "+
 				"so it cannot send states. See siloctl status there, and start its silos that are down",
-				a.Settings.Name, id.Kind()))
+				resp.Settings.Name, id.Kind()))
 		}
 
 		// region.Serve relies on the region.Record, which reflects a change of the members only after the leader's next
 		// reconciliation. The method Overlooks reports whether there is a loss of replicas, or an outage, that the record does
 		// not show yet.
-		if members := a.Views.Current(); members != checked {
-			if rec, _ := region.ReadRecord(a.Ledger); rec.Repair.Overlooks(a.facts(nil, members)) {
+		if members := resp.Views.Current(); members != checked {
+			if rec, _ := region.ReadRecord(resp.Ledger); rec.Repair.Overlooks(resp.recordInputs(nil, members)) {
 				return commit.LinkUnreachable.Errorf("region %q sends no states, "+
 					"because silos with replicas are down or have been removed. If this lasts, see siloctl status there, and finish its upgrade",
-					a.Settings.Name)
+					resp.Settings.Name)
 			}
 
 			checked = members

@@ -48,8 +48,8 @@ type state struct {
 	replaced     chan struct{} // closed when there is a newer state
 }
 
-// isOpen reports whether global variables may be used.
-func (st *state) isOpen() bool { return st.Serves() && !st.record.Waits(&st.Region) }
+// isUsable reports whether global variables may be used.
+func (st *state) isUsable() bool { return st.Serves() && !st.record.Waits(&st.Region) }
 
 // readState returns a new snapshot of the ledger. The region.Record is written before the commit.Region is set up, so it must be
 // read after the commit.Region.
@@ -76,7 +76,7 @@ func (s *Regions) followLedger() {
 
 		// servingSince follows the position while the region does not serve, and stays fixed afterwards.
 		next.servingSince = old.servingSince
-		if !old.isOpen() {
+		if !old.isUsable() {
 			next.servingSince = next.pos
 		}
 
@@ -159,7 +159,7 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 		if known := s.visible.Load(); known != nil && known.view == v.Number && known.has.Covers(wanted) {
 			return nil
 		}
-		if f := s.facts(nil, v); f.ShowOutage() { // The leader adds the outage to the region.Record a moment later.
+		if f := s.recordInputs(nil, v); f.ShowOutage() { // The leader adds the outage to the region.Record a moment later.
 			return errOutage
 		}
 

@@ -18,11 +18,11 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The id of a write (variable.Once) is committed together with the write, so two attempts never both take effect. The ids are
-// spread by their hashes over id records, which are values in ledger 0 and unrelated to the region.Record. For each id, a record
-// has eight bytes of the hash, and four bytes for the minute since 1970 in which the id expires. Both are big-endian. A write
-// drops the expired ids of its record. All silos use the clock of the ledger's leader, so a silo with a wrong clock cannot expire
-// ids early.
+// The id of a write (variable.Once) is an idempotency key. It is committed together with the write, so two attempts never both
+// take effect. The ids are spread by their hashes over id records, which are values in ledger 0 and unrelated to the
+// region.Record. For each id, a record has eight bytes of the hash, and four bytes for the minute since 1970 in which the id
+// expires. Both are big-endian. A write drops the expired ids of its record. All silos use the clock of the ledger's leader, so a
+// silo with a wrong clock cannot expire ids early.
 
 const (
 	idsKind   = "martinelli.global-writes"

@@ -15,8 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file collects one silo's statistics for the dashboard. The silo that serves an open page requests them from every member
-// once per second.
+// This file collects one silo's statistics for the dashboard. The silo that serves an open dashboard requests them from every
+// member once per second.
 
 // LiveState is the state for dashboards that a silo keeps across its incarnations. The zero value is ready to use.
 type LiveState struct {
@@ -46,7 +46,7 @@ func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, request link
 }
 
 const (
-	maxHotGrains = 10 // how many of the busiest grains the page receives
+	maxHotGrains = 10 // how many of the busiest grains the dashboard receives
 	// maxScannedGrains is the maximum number of grains for which the silo scans all of them for a dashboard, once per second.
 	maxScannedGrains = 50_000
 )

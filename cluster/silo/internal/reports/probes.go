@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	probeInterval = 700 * time.Millisecond // the minimum interval between rounds, however many pages are open
+	probeInterval = 700 * time.Millisecond // the minimum interval between rounds, however many dashboards are open
 	// maxProbesPerSide bounds the cost in large clusters: a silo probes its nearest neighbours in the order of ids.
 	maxProbesPerSide = 32
 )
@@ -47,7 +47,7 @@ func (p *probes) runRound(ctx context.Context, self *identity.Self) map[string]l
 	previous := p.peers
 	due := now.Sub(p.lastRound) >= probeInterval
 
-	// Discard the results if no page has asked for a long time, or if they come from an earlier incarnation.
+	// Discard the results if no dashboard has asked for a long time, or if they come from an earlier incarnation.
 	if now.Sub(p.lastRound) > live.Unwatched || p.incarnation != self.Incarnation {
 		previous = nil
 	}

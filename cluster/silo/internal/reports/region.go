@@ -28,7 +28,7 @@ func (s *Reporter) measureRegion(out Sink) {
 	if fromLeader := s.regionAtLeader(); fromLeader != nil {
 		r = fromLeader
 	} else {
-		s.confirmErasures(s.Life.Context(), r)
+		s.refreshErasureStatus(s.Life.Context(), r)
 	}
 
 	out.Gauge("martinelli_region_log_bytes", "Size of the global writes that are kept for other regions.", float64(r.LogBytes))
@@ -79,9 +79,9 @@ func (s *Reporter) regionAtLeader() *trouble.Region {
 	return &report
 }
 
-// confirmErasures updates which links have an erasure due, or marks their erasure state as unknown. Administrators wait for this
-// information, and a silo that lags or is starting would otherwise report a pending erasure as complete.
-func (s *Reporter) confirmErasures(ctx context.Context, r *trouble.Region) {
+// refreshErasureStatus updates which links have an erasure due, or marks their erasure state as unknown. Administrators wait for
+// this information, and a silo that lags or is starting would otherwise report a pending erasure as complete.
+func (s *Reporter) refreshErasureStatus(ctx context.Context, r *trouble.Region) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 

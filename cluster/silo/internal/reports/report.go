@@ -106,15 +106,15 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	r.LogVoters, r.LedgerVoters = voterIDs(stores), voterIDs(ledger)
 
 	for _, m := range v.Members {
-		log := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
-		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
-			continue // the member has left, and is remembered only so that it cannot rejoin unchanged
+		logRole := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
+		if !m.Alive() && !m.Keeps() && logRole == link.NotInLog {
+			continue // the member has left, and is remembered only so that the same incarnation cannot rejoin
 		}
 
 		held, moving := v.Held(m.Run)
 		r.Members = append(r.Members, link.ReportMember{
 			ID: m.ID, Addr: m.Addr, Incarnation: m.Incarnation, State: m.State.String(), Slots: held,
-			Moving: moving, Since: m.Since, Labels: m.Labels, Log: log, Zone: m.Zone(),
+			Moving: moving, Since: m.Since, Labels: m.Labels, Log: logRole, Zone: m.Zone(),
 			HandedOver: s.HandedOver(m), Stranded: s.Stranded(m.ID), Ineligible: !v.MayVote(m.ID),
 		})
 	}
@@ -170,7 +170,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	}
 
 	if region := s.Hosts.Regions.Report(); region != nil {
-		s.confirmErasures(ctx, region)
+		s.refreshErasureStatus(ctx, region)
 		r.Region, _ = json.Marshal(region) // cannot fail: only strings and finite numbers
 	}
 

@@ -41,8 +41,8 @@ type undeclaredCount struct {
 
 // reportSchema returns the encoding of a link.ReportSchema.
 func (s *Reporter) reportSchema(ctx context.Context) []byte {
-	// known is this silo's copy of the cluster's record of builds: the schemas that have run for each kind, and the last build of
-	// each store.
+	// known is this silo's copy of the cluster's record of builds: each kind's schemas from the builds that have run, and the
+	// last build of each store.
 	known, _ := s.Judge.Kept()
 	t := s.Self.Views.Current()
 	var r link.ReportSchema

@@ -292,7 +292,7 @@ func (s *Rights) SuccessorOf(ctx context.Context, owner crdt.Actor) (crdt.Actor,
 	// successor.
 	for err == nil && rec.Heir == 0 {
 		rec, err = s.changeRecord(ctx, owner, func(rec *record) { rec.Free, rec.Heir = true, cmp.Or(rec.Heir, ActorOf(s.Self.ID)) })
-		if errors.Is(err, txnhost.ErrStale) { // another write has asked at the same time, and may have named the successor
+		if errors.Is(err, txnhost.ErrStale) { // a concurrent write also needed the rights, and may have named the successor
 			err = s.Leaders.CatchUp(ctx)
 			if err == nil {
 				rec, err = s.readRecord(owner)
@@ -400,8 +400,8 @@ func (s *Rights) Departed() (stores []string) {
 const departureTimeout = 30 * time.Second
 
 // RecordDeparture records whether a departed store may still decrement counters. Only the membership knows the store's last
-// incarnation, and will eventually forget it, so Free is set now if that incarnation has handed over. Hold and the list at
-// withheldKey preserve the store's name. Departed returns the store only after RecordDeparture has succeeded.
+// incarnation, and will eventually forget it, so the field Free is set now if that incarnation has handed over. The field Hold
+// and the list at withheldKey preserve the store's name. Departed returns the store only after RecordDeparture has succeeded.
 func (s *Rights) RecordDeparture(store view.SiloID) {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), departureTimeout)
 	defer cancel()

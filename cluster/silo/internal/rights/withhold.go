@@ -15,15 +15,15 @@ import (
 // rights that the old cluster was withholding. A restore alone would free them. lost maps each lost store to its address. The
 // ledger must not be applying a log yet.
 func Withhold(ledger *commit.Ledger, oldCluster, newCluster string, lost map[view.SiloID]string) error {
-	holds, err := withheldBy(ledger, oldCluster)
+	withheld, err := withheldBy(ledger, oldCluster)
 	if err != nil {
 		return err
 	}
 
 	for store, addr := range lost {
-		holds[ActorOf(store)] = withheldStore{Store: string(store), Addr: addr}
+		withheld[ActorOf(store)] = withheldStore{Store: string(store), Addr: addr}
 	}
-	if len(holds) == 0 {
+	if len(withheld) == 0 {
 		return nil
 	}
 
@@ -36,12 +36,12 @@ func Withhold(ledger *commit.Ledger, oldCluster, newCluster string, lost map[vie
 		decision.Writes = append(decision.Writes, commit.Write{Key: key, Value: encoded})
 	}
 
-	actors := slices.Sorted(maps.Keys(holds))
+	actors := slices.Sorted(maps.Keys(withheld))
 	put(withheldKey, actors)
 	for _, actor := range actors {
-		hold := holds[actor]
-		hold.Cluster = newCluster
-		put(recordKey(actor), record{Hold: hold})
+		entry := withheld[actor]
+		entry.Cluster = newCluster
+		put(recordKey(actor), record{Hold: entry})
 	}
 
 	slices.SortFunc(decision.Reads, func(a, b commit.Read) int { return a.Key.Compare(b.Key) })
@@ -64,7 +64,7 @@ func withheldBy(ledger *commit.Ledger, cluster string) (map[crdt.Actor]withheldS
 		}
 	}
 
-	holds := map[crdt.Actor]withheldStore{}
+	withheld := map[crdt.Actor]withheldStore{}
 	for _, actor := range listed {
 		_, value, _ := ledger.Get(recordKey(actor))
 		rec, err := decodeRecord(value)
@@ -73,9 +73,9 @@ func withheldBy(ledger *commit.Ledger, cluster string) (map[crdt.Actor]withheldS
 		}
 
 		if !rec.Free && rec.Hold.Cluster == cluster {
-			holds[actor] = rec.Hold
+			withheld[actor] = rec.Hold
 		}
 	}
 
-	return holds, nil
+	return withheld, nil
 }

@@ -12,8 +12,8 @@
 //
 // The [glossary] defines the common terms. This package also uses these:
 //   - A schema describes the stored types of one kind. It is part of the generated code.
-//   - The record is the cluster's list of all schemas that have run, and of the build of each store: a builds.Known in ledger 0.
-//     Its serial number grows with each change.
+//   - The record is the cluster's list of the schemas of all builds that have run, and of the build of each store: a builds.Known
+//     in ledger 0. Its serial number grows with each change.
 //   - An incarnation registers ([Record.Enter]) by adding itself and its schemas to the record. Only then may it join.
 //   - A build is compatible if it can read all data that the schemas in the record describe. It may run alongside another build
 //     if that build can read what it writes.
@@ -21,7 +21,7 @@
 //     has finished.
 //   - A kind is the declared name of a grain type or of a variable. Each stored field of a kind (wire.PartSchema), such as a
 //     state, has a version, and a migration converts the values of an older version.
-//   - A difference is one way in which a build departs from a schema that has run. Three classes have their own advice. TooNew:
+//   - A difference is one way in which a build departs from a schema in the record. Three classes have their own advice. TooNew:
 //     values are written in a version that the build lacks. Unconverted: the build has removed a migration, which is safe only
 //     once the backfill has finished. Regroups: the build would look for a grain on another silo, because //grain:group has
 //     changed.

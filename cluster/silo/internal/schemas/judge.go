@@ -50,12 +50,12 @@ func (e *Misfit) Error() string {
 }
 
 const (
-	adviceGoBack = "Go back to the previous build. If grain_gen.lock was lost or edited, restore it and run go generate. " +
+	adviceIncompatible = "Go back to the previous build. If grain_gen.lock was lost or edited, restore it and run go generate. " +
 		"If nothing was ever stored of a kind, name it in Config.AcceptSchemas"
 	adviceUnconverted = "Go back to the previous build, or put the migration back. " +
 		"Remove it when siloctl says that the backfill has finished. If it says \"on use\", and no old value is left, name the kind in Config.AcceptSchemas"
-	adviceGoForward = "Go back to the build that has written that version. If that build never served, name the kind in Config.AcceptSchemas"
-	adviceRegroup   = "Keep //grain:group as it was. To change the placement of the grains, declare another kind, " +
+	adviceTooNew  = "Go back to the build that has written that version. If that build never served, name the kind in Config.AcceptSchemas"
+	adviceRegroup = "Keep //grain:group as it was. To change the placement of the grains, declare another kind, " +
 		"and move their states with siloctl export and import"
 	adviceLinked = "Go back to the previous build, and generate the code of all regions from one grain_gen.lock. " +
 		"If this build is to replace that of the other region, name the kind in Config.AcceptSchemas"
@@ -113,9 +113,9 @@ func (s *Judge) Kept() (builds.Known, []byte) {
 	return s.copy, s.file
 }
 
-// Ran returns the schemas of a kind that have run, possibly with duplicates. They include the schemas of all builds that created
-// the entries which the ledger has applied, or applies next. The silo's copy alone is not enough: it lags, and a new silo has
-// none.
+// Ran returns a kind's schemas from the builds that have run, possibly with duplicates. They include the schemas of all builds
+// that created the entries which the ledger has applied, or applies next. The silo's copy alone is not enough: it lags, and a new
+// silo has none.
 func (s *Judge) Ran(kind string) []schema.Kind {
 	known, _ := s.Kept()
 	all := known.Ran(kind)
@@ -138,9 +138,9 @@ func (s *Judge) check(known builds.Known, isCurrent bool) error {
 	case slices.ContainsFunc(others, func(d schema.Difference) bool { return d.Class == schema.Regroups }):
 		return newIncompatibilityError(others, adviceRegroup)
 	case slices.ContainsFunc(others, func(d schema.Difference) bool { return d.Class != schema.TooNew }):
-		return newIncompatibilityError(others, adviceGoBack)
+		return newIncompatibilityError(others, adviceIncompatible)
 	case len(others) > 0:
-		return newIncompatibilityError(others, adviceGoForward)
+		return newIncompatibilityError(others, adviceTooNew)
 	case len(refused) > 0 && isCurrent:
 		return newIncompatibilityError(refused, adviceUnconverted)
 	}
@@ -167,7 +167,7 @@ func (s *Judge) ByBackup(ledger *commit.Ledger) error {
 	if err != nil {
 		return fmt.Errorf("silo: bootstrapping a cluster from a backup: %w", err)
 	}
-	return s.check(withConverted(known, ledger), true)
+	return s.check(withBackfillProgress(known, ledger), true)
 }
 
 const (

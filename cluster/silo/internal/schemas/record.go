@@ -52,7 +52,7 @@ type RecordConfig struct {
 // Record registers an incarnation in the cluster's record of its builds, and follows changes to that record.
 type Record struct {
 	RecordConfig
-	enterCounts txnhost.Counts // the transactions that Enter ran; read only after Judge.registered is set
+	registrationCounts txnhost.Counts // the transactions that Enter ran; read only after Judge.registered is set
 }
 
 // NewRecord returns the Record of an incarnation. It starts nothing.
@@ -69,11 +69,11 @@ func (s *Record) Enter(ctx context.Context) error {
 	var deadline time.Time
 	for {
 		pastDeadline := !deadline.IsZero() && time.Now().After(deadline)
-		err := s.tryToEnter(ctx, pastDeadline)
+		err := s.tryToRegister(ctx, pastDeadline)
 		incompatible, refused := errors.AsType[*Misfit](err)
 		switch {
 		case err == nil:
-			s.enterCounts = s.Blocks.Counts()
+			s.registrationCounts = s.Blocks.Counts()
 			s.Judge.registered.Store(true)
 			return nil
 			// An incompatibility with the data is final. An incompatibility with another silo's build is final only after the
@@ -90,7 +90,7 @@ func (s *Record) Enter(ctx context.Context) error {
 		}
 
 		select {
-		case <-time.After(enterRetryDelay):
+		case <-time.After(registerRetryDelay):
 		case <-s.Self.Dismissed():
 			return fmt.Errorf("silo: %w", s.Self.Dismissal())
 		case <-ctx.Done():
@@ -108,7 +108,7 @@ func (s *Record) BlockCounts() txnhost.Counts {
 		return txnhost.Counts{}
 	}
 
-	all, own := s.Blocks.Counts(), s.enterCounts
+	all, own := s.Blocks.Counts(), s.registrationCounts
 	return txnhost.Counts{
 		Committed: all.Committed - own.Committed, Aborted: all.Aborted - own.Aborted, Unknown: all.Unknown - own.Unknown, Again: all.Again - own.Again,
 		InLane: all.InLane - own.InLane,
@@ -120,21 +120,21 @@ type copyWriteError struct{ error }
 
 func (e *copyWriteError) Unwrap() error { return e.error }
 
-// enterTimeout bounds one attempt to register, and enterRetryDelay is the delay between attempts.
-const enterTimeout, enterRetryDelay = 5 * time.Second, 100 * time.Millisecond
+// registerTimeout bounds one attempt to register, and registerRetryDelay is the delay between attempts.
+const registerTimeout, registerRetryDelay = 5 * time.Second, 100 * time.Millisecond
 
-// tryToEnter checks the build against the newest record, and replaces the record unless another silo has changed it. pastDeadline
-// means that incarnations which have not joined by now are presumed dead: if one of them joins after all, it finds the new
-// schemas and stops.
-func (s *Record) tryToEnter(ctx context.Context, pastDeadline bool) error {
-	ctx, cancel := context.WithTimeout(ctx, enterTimeout)
+// tryToRegister checks the build against the newest record, and replaces the record unless another silo has changed it.
+// pastDeadline means that incarnations which have not joined by now are presumed dead: if one of them joins after all, it finds
+// the new schemas and stops.
+func (s *Record) tryToRegister(ctx context.Context, pastDeadline bool) error {
+	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 
 	if err := s.Leaders.CatchUp(ctx); err != nil {
 		return err
 	}
 
-	version, known, err := s.readKnown()
+	version, known, err := s.readRecord()
 	// The membership must be current only if the result may depend on which silos run.
 	if err == nil && (known.MayClash(s.Judge.Build) || s.Judge.Build.HasGroups()) {
 		err = s.Leaders.CatchUpWithMembers(ctx)
@@ -153,7 +153,7 @@ func (s *Record) tryToEnter(ctx context.Context, pastDeadline bool) error {
 	// Silos of earlier releases are registered in a separate write, which persists even if this build is refused. ErrStale then
 	// makes Enter retry immediately.
 	if next, changed := known.Notice(t, stores); changed {
-		return cmp.Or(s.writeKnown(ctx, version, next), txnhost.ErrStale)
+		return cmp.Or(s.writeRecord(ctx, version, next), txnhost.ErrStale)
 	}
 
 	var running []view.SiloID
@@ -178,10 +178,10 @@ func (s *Record) tryToEnter(ctx context.Context, pastDeadline bool) error {
 	}
 
 	next := known.Enter(view.Run{ID: s.Self.ID, Incarnation: s.Self.Incarnation}, s.Judge.Build, stores)
-	if err := s.writeKnown(ctx, version, next); err != nil {
+	if err := s.writeRecord(ctx, version, next); err != nil {
 		return err
 	}
-	if err := s.Judge.saveCopy(withConverted(next, s.Ledger)); err != nil {
+	if err := s.Judge.saveCopy(withBackfillProgress(next, s.Ledger)); err != nil {
 		return &copyWriteError{fmt.Errorf("silo: %w", err)}
 	}
 
@@ -189,15 +189,15 @@ func (s *Record) tryToEnter(ctx context.Context, pastDeadline bool) error {
 	return nil
 }
 
-// readKnown reads the record from this silo's replica. The returned version is never newer than the returned record.
-func (s *Record) readKnown() (commit.Attempt, builds.Known, error) {
+// readRecord reads the record from this silo's replica. The returned version is never newer than the returned record.
+func (s *Record) readRecord() (commit.Attempt, builds.Known, error) {
 	version, _, _ := s.Ledger.Get(builds.Key)
 	k, err := builds.Read(s.Ledger.Get)
-	return version, withConverted(k, s.Ledger), err
+	return version, withBackfillProgress(k, s.Ledger), err
 }
 
-// withConverted returns k with the progress of the backfills filled in.
-func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
+// withBackfillProgress returns k with the progress of the backfills filled in.
+func withBackfillProgress(k builds.Known, ledger *commit.Ledger) builds.Known {
 	k.Converted = map[string]map[string]uint32{}
 	for kind, history := range k.Kinds {
 		for _, kindSchema := range k.Ran(kind) {
@@ -223,8 +223,8 @@ func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
 // maxSchemaBytesPerEntry is the maximum size of the schemas in one ledger entry, unless a single schema is larger.
 const maxSchemaBytesPerEntry = link.Overhead / 2
 
-// writeKnown writes the schemas that the ledger lacks, and then the record, provided that the record still has the given version.
-func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, known builds.Known) error {
+// writeRecord writes the schemas that the ledger lacks, and then the record, provided that the record still has the given version.
+func (s *Record) writeRecord(ctx context.Context, version commit.Attempt, known builds.Known) error {
 	var reads []commit.Read
 	var writes []commit.Write
 	size := 0
@@ -295,7 +295,7 @@ func (s *Record) Tend() {
 // followRecord stores the newest record as the copy. It halts the silo if another build writes a version that this one cannot
 // read. It also registers silos of earlier releases.
 func (s *Record) followRecord() error {
-	version, known, err := s.readKnown()
+	version, known, err := s.readRecord()
 	if saved, _ := s.Judge.Kept(); err != nil || known.Serial < saved.Serial {
 		return err
 	}
@@ -309,7 +309,7 @@ func (s *Record) followRecord() error {
 		return d.Class != schema.TooNew || !slices.Contains(known.Kinds[d.Kind].Schemas, s.Judge.Build.Schemas[d.Kind].ID())
 	})
 	if len(tooNew) > 0 {
-		s.Life.Halt(newIncompatibilityError(tooNew, adviceGoForward))
+		s.Life.Halt(newIncompatibilityError(tooNew, adviceTooNew))
 	}
 
 	next, changed := known.Notice(s.Self.Views.Current(), s.Ledger.Silos())
@@ -317,10 +317,10 @@ func (s *Record) followRecord() error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(s.Life.Context(), enterTimeout)
+	ctx, cancel := context.WithTimeout(s.Life.Context(), registerTimeout)
 	defer cancel()
 
-	return s.writeKnown(ctx, version, next)
+	return s.writeRecord(ctx, version, next)
 }
 
 // warn logs one line about the differences between this build and earlier builds that do not prevent it from starting.

@@ -7,8 +7,8 @@ import (
 	"net/http"
 )
 
-// revocableWriter writes nothing more once the sign-in of its request has or may have been revoked, even if the route (the
-// dashboard's handler) ignores the request's context.
+// revocableWriter writes nothing more once the sign-in of its request has or may have been revoked, even if the dashboard's
+// handler ignores the request's context.
 type revocableWriter struct {
 	http.ResponseWriter
 	ctx context.Context
@@ -21,8 +21,8 @@ func (w *revocableWriter) isRevoked() bool {
 	return errors.Is(cause, errRevoked) || errors.Is(cause, errMayBeRevoked)
 }
 
-// begin reports whether the route may send more.
-func (w *revocableWriter) begin() bool {
+// beginWrite reports whether the handler may send more.
+func (w *revocableWriter) beginWrite() bool {
 	if w.isRevoked() {
 		return false
 	}
@@ -31,13 +31,13 @@ func (w *revocableWriter) begin() bool {
 }
 
 func (w *revocableWriter) WriteHeader(status int) {
-	if w.begin() {
+	if w.beginWrite() {
 		w.ResponseWriter.WriteHeader(status)
 	}
 }
 
 func (w *revocableWriter) Write(b []byte) (int, error) {
-	if !w.begin() {
+	if !w.beginWrite() {
 		return 0, context.Cause(w.ctx)
 	}
 	return w.ResponseWriter.Write(b)
@@ -45,7 +45,7 @@ func (w *revocableWriter) Write(b []byte) (int, error) {
 
 // FlushError is called by http.ResponseController.
 func (w *revocableWriter) FlushError() error {
-	if !w.begin() {
+	if !w.beginWrite() {
 		return context.Cause(w.ctx)
 	}
 	return http.NewResponseController(w.ResponseWriter).Flush()
@@ -54,7 +54,7 @@ func (w *revocableWriter) FlushError() error {
 // Unwrap lets http.ResponseController set deadlines.
 func (w *revocableWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// finish ends a revoked response. Call it when the route has returned.
+// finish ends a revoked response. Call it when the handler has returned.
 func (w *revocableWriter) finish() {
 	if !w.isRevoked() {
 		return
@@ -63,7 +63,7 @@ func (w *revocableWriter) finish() {
 		panic(http.ErrAbortHandler) // The server drops the connection, so that a partial download does not look complete.
 	}
 
-	clear(w.Header()) // The route's headers may describe data.
+	clear(w.Header()) // The handler's headers may describe data.
 	w.Header().Set("Cache-Control", "no-store")
 	refuse(w.ResponseWriter, fmt.Errorf("%w. A change that was under way may have taken effect", context.Cause(w.ctx)))
 }

@@ -20,8 +20,10 @@ type (
 	}
 )
 
-// admit compares a prepared operation with a state, and returns the operation as modified according to s.
-func admit(state wire.Object, op []byte, s *crdt.Stamps) ([]byte, error) {
+// processTimestamps compares a prepared operation with a state, and records the number and the newest timestamp of its
+// last-writer-wins writes in s. It returns the operation with the changes that s requests: a new timestamp, or new references to
+// earlier operations.
+func processTimestamps(state wire.Object, op []byte, s *crdt.Stamps) ([]byte, error) {
 	o, ok := state.(admitter)
 	if !ok {
 		return op, nil
@@ -48,7 +50,7 @@ func restamp(lattice wire.Lattice, ops [][]byte, at int64) error {
 func restampPreparedOps(lattice wire.Lattice, preparedOps [][]byte, at int64) (err error) {
 	later := lattice.New()
 	for i, preparedOp := range slices.Backward(preparedOps) {
-		preparedOps[i], err = admit(later, preparedOp, &crdt.Stamps{At: at})
+		preparedOps[i], err = processTimestamps(later, preparedOp, &crdt.Stamps{At: at})
 		if err != nil || i == 0 {
 			return err
 		}
@@ -75,7 +77,7 @@ func updateReferences(lattice wire.Lattice, original, preparedOps [][]byte) (err
 	renamed := map[uint64]uint64{}
 	for i := range preparedOps {
 		if i > 0 {
-			preparedOps[i], err = admit(empty, preparedOps[i], &crdt.Stamps{Renamed: renamed})
+			preparedOps[i], err = processTimestamps(empty, preparedOps[i], &crdt.Stamps{Renamed: renamed})
 			if err != nil {
 				return err
 			}

@@ -154,14 +154,14 @@ func (b *batch) visit(o commit.Operation) (found crdt.Stamps, err error) {
 	if lattice == nil {
 		return found, nil
 	}
-	if _, err := admit(lattice.New(), o.Op, &found); err != nil || found.Writes == 0 {
+	if _, err := processTimestamps(lattice.New(), o.Op, &found); err != nil || found.Writes == 0 {
 		return found, err
 	}
 
 	u := b.unappliedFor(o.Variable)
 	existing := crdt.Stamps{Newest: u.newest}
 	compare := func(state wire.Object) error {
-		_, err := admit(state, o.Op, &existing)
+		_, err := processTimestamps(state, o.Op, &existing)
 		return err
 	}
 

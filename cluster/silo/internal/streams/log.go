@@ -14,8 +14,8 @@ import (
 )
 
 // This file wraps the provider's log for the grains of this silo. Append checks the size of an event, and counts successes and
-// failures for each stream. A failure raises a health warning, which lasts until a publish succeeds, or until watch finds that
-// the stream has recovered.
+// failures for each stream. A failure raises a health warning, which lasts until a publish succeeds, or until probeFailingStreams
+// finds that the stream has recovered.
 
 // eventService is the provider's log as grains use it. On every path it enforces the silo's size limit and counts the publishes.
 type eventService struct {
@@ -32,7 +32,7 @@ type publishStats struct {
 	stored, failed   atomic.Int64
 	providerFailures atomic.Int64 // failures that were not the caller's fault
 	failing          wire.Failing
-	baseline         *probeResult // the first probe result since the last failure; only watch uses it
+	baseline         *probeResult // the first probe result since the last failure; only probeFailingStreams uses it
 }
 
 // probeResult is the result of asking a stream for its last position.
@@ -110,8 +110,8 @@ func (s *eventService) Check(stream string, e wire.Event) error {
 
 // Append implements wire.EventLog.
 func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) (position uint64, err error) {
-	// The origin identifies who started the request. It stays Direct only if the stream's own grain publishes, which it does on
-	// behalf of a client.
+	// The origin identifies who started the request. Its field Direct means that no grain is between the client and this call. It
+	// stays set only if the stream's own grain publishes, which it does on behalf of a client.
 	e.Origin = wire.OriginOf(ctx)
 	e.Origin.Direct = e.Origin.Direct && wire.TurnOf(ctx).Kind() == stream
 	e.Values = wire.ValuesOf(ctx).ForEvent()
@@ -144,8 +144,8 @@ func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) 
 	return position, err
 }
 
-// watch probes failing streams, and clears the failure of a stream that has recovered. It runs until ctx ends.
-func (s *eventService) watch(ctx context.Context) {
+// probeFailingStreams probes failing streams, and clears the failure of a stream that has recovered. It runs until ctx ends.
+func (s *eventService) probeFailingStreams(ctx context.Context) {
 	for failing := false; ; {
 		failure := s.failureSignal
 		var nextProbe <-chan time.Time
@@ -181,8 +181,8 @@ func (s *eventService) watch(ctx context.Context) {
 	}
 }
 
-// probeLastPosition asks a stream for its last position. A read after wire.NoEvent, with control records (Marks) enabled, yields
-// that position as its first element.
+// probeLastPosition asks a stream for its last position. A read after wire.NoEvent (a position beyond all events), with control
+// records (Marks) enabled, yields that position as its first element.
 func (s *eventService) probeLastPosition(ctx context.Context, stream string) probeResult {
 	ctx, cancel := context.WithTimeout(ctx, probeInterval)
 	defer cancel()

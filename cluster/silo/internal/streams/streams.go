@@ -96,7 +96,7 @@ func (s *Streams) Serve(d *Deletions) wire.EventLog {
 
 	service := s.newEventService(d)
 	s.Health.Watch(service.examine)
-	s.Life.Go(func() { service.watch(s.Life.Context()) })
+	s.Life.Go(func() { service.probeFailingStreams(s.Life.Context()) })
 
 	return service
 }

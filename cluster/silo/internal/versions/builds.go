@@ -24,8 +24,8 @@ import (
 // compares these lists.
 
 const (
-	// settingVariables is the prefix of the numbered name-value pairs that list a member's variables.
-	settingVariables = "variables-"
+	// variablePairPrefix is the prefix of the numbered name-value pairs that list a member's variables.
+	variablePairPrefix = "variables-"
 	// hashesInPair is how many name hashes fit into one pair.
 	hashesInPair = 32
 	// maxVariablePairs leaves capacity for other pairs. A member with more variables lists none of them, and is compared by the
@@ -45,7 +45,7 @@ func OfVariables(kinds map[string]wire.Kind) []view.Pair {
 	slices.Sort(hashes)
 	var pairs []view.Pair
 	for part := range slices.Chunk(hashes, hashesInPair) {
-		pairs = append(pairs, view.Pair{Name: fmt.Sprintf("%s%02d", settingVariables, len(pairs)), Value: strings.Join(part, "")})
+		pairs = append(pairs, view.Pair{Name: fmt.Sprintf("%s%02d", variablePairPrefix, len(pairs)), Value: strings.Join(part, "")})
 	}
 
 	if len(pairs) > maxVariablePairs {
@@ -119,7 +119,7 @@ func (s *Builds) hasVariable(m *view.Member, kind string) bool {
 	hash := view.ShortHash(kind)
 	listed := false
 	for _, p := range m.Versions {
-		if !strings.HasPrefix(p.Name, settingVariables) {
+		if !strings.HasPrefix(p.Name, variablePairPrefix) {
 			continue
 		}
 
@@ -249,7 +249,7 @@ func Dropped(kind string) error {
 
 // MayHave reports whether a member may have a variable that this build lacks. own is the hash of this build's kinds.
 func (s *Builds) MayHave(m *view.Member, own, kind string) bool {
-	if Setting(*m, settingVariables+"00") == "" { // the member does not list its variables
+	if Setting(*m, variablePairPrefix+"00") == "" { // the member does not list its variables
 		return Setting(*m, SettingKinds) != own
 	}
 	return s.hasVariable(m, kind)

@@ -16,11 +16,11 @@ import (
 // members that list none.
 
 const (
-	// settingFields is the prefix of the numbered name-value pairs that list a member's fields.
-	settingFields = "fields-"
-	// settingAllFields is the pair that holds a single hash of all fields, if listing them would need more than maxFieldPairs.
-	settingAllFields = settingFields + "all"
-	maxFieldPairs    = 3
+	// fieldPairPrefix is the prefix of the numbered name-value pairs that list a member's fields.
+	fieldPairPrefix = "fields-"
+	// allFieldsPair is the pair that holds a single hash of all fields, if listing them would need more than maxFieldPairs.
+	allFieldsPair = fieldPairPrefix + "all"
+	maxFieldPairs = 3
 )
 
 func fieldHash(kind, path string) string { return view.ShortHash(kind + "\n" + path) }
@@ -29,7 +29,7 @@ func fieldHash(kind, path string) string { return view.ShortHash(kind + "\n" + p
 func OfFields(kinds map[string]wire.Kind) (pairs []view.Pair) {
 	var hashes []string
 	for name, k := range kinds {
-		if l, ok := buildLattice(k); ok {
+		if l, ok := structLatticeOf(k); ok {
 			for _, path := range l.Fields() {
 				hashes = append(hashes, fieldHash(name, path))
 			}
@@ -38,18 +38,18 @@ func OfFields(kinds map[string]wire.Kind) (pairs []view.Pair) {
 
 	slices.Sort(hashes)
 	if len(hashes) > maxFieldPairs*hashesInPair {
-		return []view.Pair{{Name: settingAllFields, Value: KindsHash(hashes)}}
+		return []view.Pair{{Name: allFieldsPair, Value: KindsHash(hashes)}}
 	}
 
 	for part := range slices.Chunk(hashes, hashesInPair) {
-		pairs = append(pairs, view.Pair{Name: fmt.Sprint(settingFields, len(pairs)), Value: strings.Join(part, "")})
+		pairs = append(pairs, view.Pair{Name: fmt.Sprint(fieldPairPrefix, len(pairs)), Value: strings.Join(part, "")})
 	}
 
 	return pairs
 }
 
-// buildLattice returns the lattice of a variable that has a struct of lattices.
-func buildLattice(k wire.Kind) (wire.BuildLattice, bool) {
+// structLatticeOf returns the lattice of a variable that has a struct of lattices.
+func structLatticeOf(k wire.Kind) (wire.BuildLattice, bool) {
 	if k.Variable() == nil {
 		return nil, false
 	}
@@ -63,9 +63,9 @@ type fieldList struct{ hashes, all string }
 
 func fieldsOf(m *view.Member) (l fieldList) {
 	for _, p := range m.Versions {
-		if p.Name == settingAllFields {
+		if p.Name == allFieldsPair {
 			l.all = p.Value
-		} else if strings.HasPrefix(p.Name, settingFields) {
+		} else if strings.HasPrefix(p.Name, fieldPairPrefix) {
 			l.hashes += p.Value
 		}
 	}
@@ -119,7 +119,7 @@ func findField(t *view.Table, kind, path string) (found bool, lacking []string) 
 
 // sharedFields returns the fields of a variable that this build has, and that no member is known to lack.
 func sharedFields(t *view.Table, k wire.Kind) []string {
-	l, ok := buildLattice(k)
+	l, ok := structLatticeOf(k)
 	if !ok {
 		return nil
 	}
@@ -136,7 +136,7 @@ func sharedFields(t *view.Table, k wire.Kind) []string {
 // *wire.NotEverywhere.
 func (s *Builds) MayApply(variable wire.ID, op []byte) error {
 	k := s.Kinds[variable.Kind()]
-	l, ok := buildLattice(k)
+	l, ok := structLatticeOf(k)
 	if !ok {
 		return nil
 	}
@@ -151,7 +151,7 @@ func (s *Builds) MayApply(variable wire.ID, op []byte) error {
 
 // MayJoin is like [Builds.MayApply], for a delta from another region. It does not check the builds of other regions.
 func (s *Builds) MayJoin(variable wire.ID, delta []byte) error {
-	l, ok := buildLattice(s.Kinds[variable.Kind()])
+	l, ok := structLatticeOf(s.Kinds[variable.Kind()])
 	if !ok {
 		return nil
 	}

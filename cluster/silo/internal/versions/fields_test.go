@@ -16,7 +16,7 @@ func TestALedgerStopsAtAFieldThatOnlyOthersHave(t *testing.T) {
 
 	other := view.Member{
 		Run: view.Run{ID: "other", Incarnation: 1}, State: view.Active, Voter: true, Addr: "other:7000",
-		Versions: []view.Pair{{Name: settingFields + "0", Value: fieldHash("cards", "/2") + fieldHash("cards", "/3")}},
+		Versions: []view.Pair{{Name: fieldPairPrefix + "0", Value: fieldHash("cards", "/2") + fieldHash("cards", "/3")}},
 	}
 
 	table := view.Frozen(1, nil, other)

@@ -30,7 +30,7 @@ import (
 type LatticesConfig struct {
 	Views *view.Holder
 	Kinds map[string]wire.Kind
-	Ran   func(kind string) []schema.Kind // the schemas of a kind that have run in the cluster
+	Ran   func(kind string) []schema.Kind // a kind's schemas from the builds that have run in the cluster
 }
 
 // Lattices applies operations on variables for ledger 0. It halts the ledger at an operation that requires another build.
@@ -68,7 +68,7 @@ func (s *Lattices) lattice(variable wire.ID) (wire.Lattice, error) {
 
 // latticeFor is like lattice, but also fails if the operation changes a field that this build lacks and another build has had.
 func (s *Lattices) latticeFor(variable wire.ID, op []byte) (wire.Lattice, error) {
-	if l, ok := buildLattice(s.Kinds[variable.Kind()]); ok {
+	if l, ok := structLatticeOf(s.Kinds[variable.Kind()]); ok {
 		if err := checkMissingFields(s.Views.Current(), s.Ran, variable, l.Fields(), l.Changes(op)); err != nil {
 			return nil, err
 		}

@@ -27,11 +27,12 @@ type Profile struct {
 	// Declared lists the global variables that all silos of the region declare, each with the paths of the CRDT fields that all
 	// of them have.
 	Declared map[string][]string `json:"declared,omitempty"`
-	// Schemas holds every schema of a global variable that has run in the region, because its values may still be stored.
+	// Schemas holds every schema of a global variable that any build in the region has had, because its values may still be
+	// stored.
 	Schemas map[string][]schema.Kind `json:"schemas,omitempty"`
 }
 
-// ProfileKey is where ledger 0 keeps the last profile of another region. Release 0.4 carries the record without reading it.
+// ProfileKey is where ledger 0 keeps the last profile of another region. Release 0.4 keeps the record without reading it.
 func ProfileKey(region string) commit.StateKey { return builds.SchemaKey("region/" + region) }
 
 // A compressor uses about a megabyte, and each stream between regions begins with profiles, so compressors and decompressors are

@@ -48,16 +48,16 @@ func (s *Builds) countSchemaWrites(writes []commit.Write) {
 func (s *Builds) currentCache(r *commit.Region) *regionCache {
 	writes := s.schemaWrites.Load()
 	t := s.Self.Views.Current()
-	if l := s.cache.Load(); l != nil && l.writes == writes && l.view == t && l.id == r.ID {
-		return l
+	if c := s.cache.Load(); c != nil && c.writes == writes && c.view == t && c.id == r.ID {
+		return c
 	}
 
-	l := &regionCache{writes: writes, view: t, id: r.ID, others: s.readProfiles()}
-	l.ownProfile = sync.OnceValues(func() ([]byte, error) { return s.encodeProfile(l) })
-	l.conflicts = sync.OnceValues(func() (map[string][]schema.Difference, error) { return s.findConflicts(l) })
-	s.cache.Store(l)
+	c := &regionCache{writes: writes, view: t, id: r.ID, others: s.readProfiles()}
+	c.ownProfile = sync.OnceValues(func() ([]byte, error) { return s.encodeProfile(c) })
+	c.conflicts = sync.OnceValues(func() (map[string][]schema.Difference, error) { return s.findConflicts(c) })
+	s.cache.Store(c)
 
-	return l
+	return c
 }
 
 // readProfiles returns the stored profiles by region name. It includes the removed regions, because linking a region again writes
@@ -75,16 +75,16 @@ func (s *Builds) readProfiles() map[string]storedProfile {
 }
 
 // encodeProfile returns the encoded profile of this region.
-func (s *Builds) encodeProfile(l *regionCache) ([]byte, error) {
+func (s *Builds) encodeProfile(c *regionCache) ([]byte, error) {
 	known, err := builds.Read(s.Ledger.Get)
 	if err != nil {
 		return nil, err
 	}
 
-	p := Profile{ID: l.id, Serial: known.Serial + l.view.Number, Declared: map[string][]string{}, Schemas: map[string][]schema.Kind{}}
+	p := Profile{ID: c.id, Serial: known.Serial + c.view.Number, Declared: map[string][]string{}, Schemas: map[string][]schema.Kind{}}
 	for name, k := range s.Kinds {
-		if v := k.Variable(); v != nil && v.Global && s.checkVariable(l.view, name) == nil {
-			p.Declared[name] = sharedFields(l.view, k)
+		if v := k.Variable(); v != nil && v.Global && s.checkVariable(c.view, name) == nil {
+			p.Declared[name] = sharedFields(c.view, k)
 		}
 	}
 
@@ -98,14 +98,14 @@ func (s *Builds) encodeProfile(l *regionCache) ([]byte, error) {
 }
 
 // findConflicts finds, for each other region, what the build of any member would misread.
-func (s *Builds) findConflicts(l *regionCache) (map[string][]schema.Difference, error) {
+func (s *Builds) findConflicts(c *regionCache) (map[string][]schema.Difference, error) {
 	known, err := builds.Read(s.Ledger.Get)
 	if err != nil {
 		return nil, err
 	}
 
 	var running []string // the IDs of schemas
-	for _, m := range l.view.Members {
+	for _, m := range c.view.Members {
 		if m.Alive() || m.Voter {
 			running = slices.AppendSeq(running, maps.Values(known.Builds[known.Stores[m.ID].Build]))
 		}
@@ -115,7 +115,7 @@ func (s *Builds) findConflicts(l *regionCache) (map[string][]schema.Difference, 
 	found := map[string][]schema.Difference{}
 	for _, id := range slices.Compact(running) {
 		if current, described := known.Schemas[id]; described && !slices.Contains(s.AcceptSchemas, current.Name) {
-			for name, p := range l.others {
+			for name, p := range c.others {
 				found[name] = append(found[name], p.conflicts(current)...)
 			}
 		}
@@ -127,11 +127,11 @@ func (s *Builds) findConflicts(l *regionCache) (map[string][]schema.Difference, 
 // Profiles returns the encoded profile of this region, followed by the stored profiles of the other regions. Each call returns
 // the same slices until a profile may have changed. Only a serving silo may call it.
 func (s *Builds) Profiles(r *commit.Region) ([][]byte, error) {
-	l := s.currentCache(r)
-	own, err := l.ownProfile()
+	c := s.currentCache(r)
+	own, err := c.ownProfile()
 	all := [][]byte{own}
 	for _, other := range r.Others {
-		if p, ok := l.others[other.ID.Name]; ok && !other.Removed {
+		if p, ok := c.others[other.ID.Name]; ok && !other.Removed {
 			all = append(all, p.encoded)
 		}
 	}
@@ -194,8 +194,8 @@ func (s *Builds) NewConflicts(known builds.Known, b builds.Build) (added []schem
 
 // declaredBy returns Profile.Declared of a region, or nil if that is not known. After siloctl relink-region, the stored profile
 // may be that of another cluster.
-func (l *regionCache) declaredBy(other commit.LinkedRegion) map[string][]string {
-	if p := l.others[other.ID.Name]; p.ID.Founder == other.ID.Founder {
+func (c *regionCache) declaredBy(other commit.LinkedRegion) map[string][]string {
+	if p := c.others[other.ID.Name]; p.ID.Founder == other.ID.Founder {
 		return p.Declared
 	}
 	return nil
@@ -204,9 +204,9 @@ func (l *regionCache) declaredBy(other commit.LinkedRegion) map[string][]string 
 // RegionsLacking returns the sorted names of the linked regions that are not known to declare a global variable on all their silos.
 func (s *Builds) RegionsLacking(kind string) (names []string) {
 	r := s.Ledger.Region()
-	l := s.currentCache(&r)
+	c := s.currentCache(&r)
 	for _, other := range r.Others {
-		if _, declared := l.declaredBy(other)[kind]; !declared && !other.Removed {
+		if _, declared := c.declaredBy(other)[kind]; !declared && !other.Removed {
 			names = append(names, other.ID.Name)
 		}
 	}
@@ -219,11 +219,11 @@ func (s *Builds) RegionsLacking(kind string) (names []string) {
 // and stay paused if the build with the field were rolled back. The error is a *wire.NotEverywhere.
 func (s *Builds) checkRegions(variable wire.ID, changed []string) error {
 	r := s.Ledger.Region()
-	l := s.currentCache(&r)
+	c := s.currentCache(&r)
 	for _, path := range changed {
 		var lacking []string
 		for _, other := range r.Others {
-			if fields, declared := l.declaredBy(other)[variable.Kind()]; declared && !other.Removed && !slices.Contains(fields, path) {
+			if fields, declared := c.declaredBy(other)[variable.Kind()]; declared && !other.Removed && !slices.Contains(fields, path) {
 				lacking = append(lacking, "in region "+other.ID.Name)
 			}
 		}

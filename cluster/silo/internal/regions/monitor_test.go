@@ -39,7 +39,7 @@ func TestOnlyARegionThatStandsStillIsSaidNotToFetch(t *testing.T) {
 			true,
 		},
 	} {
-		var w senderWatch
+		var w senderMonitor
 		foundProblem := false
 		began := time.Unix(1e9, 0)
 		for step := uint64(1); time.Duration(step)*c.every < 20*time.Minute; step++ {

@@ -36,9 +36,9 @@ const (
 // stallTimeout is how long a region may fetch nothing although it lacks writes. The largest frame takes minutes on the slowest link.
 var stallTimeout = switchTimeout + region.TimeFor(region.MaxFrame)
 
-// senderWatch is what a receiver has learned from the statuses of one region. Its times are read from Views.Lull, the clock by
+// senderMonitor is what a receiver has learned from the statuses of one region. Its times are read from Views.Lull, the clock by
 // which tests skip idle time.
-type senderWatch struct {
+type senderMonitor struct {
 	lastStatusAt time.Time
 	// awaited is a vector that this region had at some point, and lacking is how many of its entries the sender's region lacks.
 	// New writes do not increase that number.
@@ -53,11 +53,11 @@ type senderWatch struct {
 }
 
 // update processes a status. own is this region, and clock is this silo's wall-clock time.
-func (w *senderWatch) update(now, clock time.Time, status senderStatus, own *commit.Region) {
+func (monitor *senderMonitor) update(now, clock time.Time, status senderStatus, own *commit.Region) {
 	// The time in transit makes the sender's clock seem behind, and never ahead. If it is behind, the other region detects that.
 	if ahead := status.Clock.Sub(clock); ahead > maxSkew {
-		w.ahead = ahead
-		w.aheadAt = now
+		monitor.ahead = ahead
+		monitor.aheadAt = now
 	}
 
 	applied := own.Has()
@@ -65,15 +65,15 @@ func (w *senderWatch) update(now, clock time.Time, status senderStatus, own *com
 
 	// A copy of this cluster's disks has its id, but makes different writes.
 	knowsUs := status.Fetches == own.ID.Cluster && status.Has.Of(origin) <= applied.Of(origin) && own.Contradicts(status.Has) == nil
-	lacking := status.Has.Lacks(w.awaited)
-	fetches := knowsUs && (lacking == 0 || lacking < w.lacking || status.InTransfer)
+	lacking := status.Has.Lacks(monitor.awaited)
+	fetches := knowsUs && (lacking == 0 || lacking < monitor.lacking || status.InTransfer)
 
 	// Silence proves nothing. A region that has removed this one refuses the link, and the link reports that itself.
-	if fetches || now.Sub(w.lastStatusAt) > statusTTL || !status.Linked {
-		w.fetchedAt = now
+	if fetches || now.Sub(monitor.lastStatusAt) > statusTTL || !status.Linked {
+		monitor.fetchedAt = now
 	}
 	if lacking == 0 {
-		w.awaited, lacking = applied, status.Has.Lacks(applied)
+		monitor.awaited, lacking = applied, status.Has.Lacks(applied)
 	}
 
 	timeout := switchTimeout
@@ -81,24 +81,25 @@ func (w *senderWatch) update(now, clock time.Time, status senderStatus, own *com
 		timeout = stallTimeout
 	}
 
-	w.lastStatusAt, w.lacking, w.unfetched = now, lacking, now.Sub(w.fetchedAt) >= timeout
+	monitor.lastStatusAt, monitor.lacking, monitor.unfetched = now, lacking, now.Sub(monitor.fetchedAt) >= timeout
 }
 
-func (w *senderWatch) problems(now time.Time) (all []string) {
-	if w.unfetched && now.Sub(w.lastStatusAt) <= statusTTL {
+func (monitor *senderMonitor) problems(now time.Time) (all []string) {
+	if monitor.unfetched && now.Sub(monitor.lastStatusAt) <= statusTTL {
 		all = append(all, unfetched)
 	}
-	if now.Sub(w.aheadAt) <= statusTTL {
+	if now.Sub(monitor.aheadAt) <= statusTTL {
 		all = append(all, clockAhead)
 	}
 
 	return all
 }
 
-// watches holds the problems that this silo has found with other regions, and those that they have reported about this region.
-type watches struct {
+// problemTracker holds the problems that this silo has found with other regions, and those that they have reported about this
+// region.
+type problemTracker struct {
 	mu       sync.Mutex
-	senders  map[string]senderWatch
+	senders  map[string]senderMonitor
 	received map[linkProblem]time.Time // when each problem was last received
 }
 
@@ -107,42 +108,42 @@ type linkProblem struct{ region, problem string }
 // recordStatus records the status of a region that this silo fetches from.
 func (s *Regions) recordStatus(sender string, status senderStatus) {
 	own := s.Ledger.Region()
-	s.watches.mu.Lock()
-	defer s.watches.mu.Unlock()
+	s.problemTracker.mu.Lock()
+	defer s.problemTracker.mu.Unlock()
 
-	w := s.watches.senders[sender]
-	w.update(s.Views.Lull.Now(), time.Now(), status, &own)
-	s.watches.senders[sender] = w
+	monitor := s.problemTracker.senders[sender]
+	monitor.update(s.Views.Lull.Now(), time.Now(), status, &own)
+	s.problemTracker.senders[sender] = monitor
 }
 
 // problemsWith returns the options that a request to a region must have now.
 func (s *Regions) problemsWith(sender string) []string {
-	s.watches.mu.Lock()
-	defer s.watches.mu.Unlock()
-	w := s.watches.senders[sender]
-	return w.problems(s.Views.Lull.Now())
+	s.problemTracker.mu.Lock()
+	defer s.problemTracker.mu.Unlock()
+	monitor := s.problemTracker.senders[sender]
+	return monitor.problems(s.Views.Lull.Now())
 }
 
 // recordProblems records the problems that are reported in a request that this silo is answering.
-func (s *Regions) recordProblems(g handshake) {
-	s.watches.mu.Lock()
-	defer s.watches.mu.Unlock()
+func (s *Regions) recordProblems(caller handshake) {
+	s.problemTracker.mu.Lock()
+	defer s.problemTracker.mu.Unlock()
 
 	for _, problem := range []string{unfetched, clockAhead} {
-		if g.has(problem) {
-			s.watches.received[linkProblem{g.from, problem}] = s.Views.Lull.Now()
+		if caller.has(problem) {
+			s.problemTracker.received[linkProblem{caller.from, problem}] = s.Views.Lull.Now()
 		}
 	}
 }
 
-// examineWatches reports the problems that this silo has found, or that other regions have reported to it.
-func (s *Regions) examineWatches(f *wire.Findings) {
+// examineProblems reports the problems that this silo has found, or that other regions have reported to it.
+func (s *Regions) examineProblems(f *wire.Findings) {
 	const setClocks = "Set the clocks of both regions, and keep them right with NTP. Of two concurrent writes to a register, the one with the later time wins"
 	now := s.Views.Lull.Now()
 	r := s.state.Load()
 
-	s.watches.mu.Lock()
-	defer s.watches.mu.Unlock()
+	s.problemTracker.mu.Lock()
+	defer s.problemTracker.mu.Unlock()
 
 	for _, other := range r.Others {
 		name := other.ID.Name
@@ -152,9 +153,11 @@ func (s *Regions) examineWatches(f *wire.Findings) {
 			}
 		}
 
-		w := s.watches.senders[name]
-		detected := w.problems(now)
-		received := func(problem string) bool { return now.Sub(s.watches.received[linkProblem{name, problem}]) <= statusTTL }
+		monitor := s.problemTracker.senders[name]
+		detected := monitor.problems(now)
+		received := func(problem string) bool {
+			return now.Sub(s.problemTracker.received[linkProblem{name, problem}]) <= statusTTL
+		}
 		report(slices.Contains(detected, unfetched), "it does not fetch the writes of this cluster",
 			"If this cluster is a copy, stop it, or start it without Config.Region. Otherwise see siloctl status in that region, "+
 				"and whether its address for this region leads here")
@@ -162,7 +165,7 @@ func (s *Regions) examineWatches(f *wire.Findings) {
 			"Repair the link from that region if it does not work. If this lasts for a minute while it works, there are two such clusters: "+
 				"stop the copy and rotate the secret, or correct the address")
 		report(slices.Contains(detected, clockAhead), "its clock is ahead of this region's",
-			fmt.Sprintf("They differ by at least %.1f s. %s", w.ahead.Seconds(), setClocks))
+			fmt.Sprintf("They differ by at least %.1f s. %s", monitor.ahead.Seconds(), setClocks))
 		report(received(clockAhead), "its clock is behind this region's", fmt.Sprintf("They differ by more than %v. %s", maxSkew, setClocks))
 	}
 }

@@ -31,7 +31,7 @@ type Login interface {
 	Identify(*http.Request) (Identity, error)
 }
 
-// Revocations tells the gate about Silo.Revoke. A principal that was never revoked has the zero time.
+// Revocations tells the middleware about Silo.Revoke. A principal that was never revoked has the zero time.
 type Revocations interface {
 	// RevokedAt returns when the principal was last revoked. It requires a majority of the silos.
 	RevokedAt(ctx context.Context, principal string) (time.Time, error)
@@ -61,7 +61,7 @@ func New(c Config) http.Handler {
 	}
 
 	paths.Handle("/login/", c.Login)
-	paths.HandleFunc("/", gate{c}.serve)
+	paths.HandleFunc("/", authMiddleware{c}.serve)
 	return paths
 }
 
@@ -69,7 +69,7 @@ func New(c Config) http.Handler {
 const ReadOnly = "Your account may only read. Ask an administrator to add you to the dashboard's editors"
 
 const (
-	// sessionPath tells the page who has signed in. The page polls it, and closes its views when it is refused.
+	// sessionPath tells the dashboard who has signed in. The browser polls it, and removes all loaded data if access is refused.
 	sessionPath = "/session"
 
 	// These timeouts bound the wait for the ledger.
@@ -87,19 +87,19 @@ var (
 	errMayBeRevoked = errors.New("the silo may have missed a revocation, and must check your sign-in again")
 )
 
-type gate struct{ Config }
+type authMiddleware struct{ Config }
 
 // serve is the only entry point from the staff's host to the dashboard.
-func (g gate) serve(w http.ResponseWriter, r *http.Request) {
+func (m authMiddleware) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 
-	person, err := g.Login.Identify(r)
+	person, err := m.Login.Identify(r)
 	if err != nil {
 		refuse(w, err)
 		return
 	}
 
-	granted := g.Roster.accessOf(person)
+	granted := m.Roster.accessOf(person)
 	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch {
 	case granted == noAccess:
@@ -110,7 +110,7 @@ func (g gate) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	revocations, err := g.Revocations()
+	revocations, err := m.Revocations()
 	if err != nil {
 		refuse(w, unavailable(err))
 		return
@@ -134,7 +134,7 @@ func (g gate) serve(w http.ResponseWriter, r *http.Request) {
 	if err := checkRevocation(r, revocations, person); err != nil {
 		refuse(response, err)
 	} else {
-		g.route(response, r, person, granted)
+		m.dispatch(response, r, person, granted)
 	}
 	response.finish()
 }
@@ -162,8 +162,8 @@ func checkRevocation(r *http.Request, revocations Revocations, person Identity) 
 	return nil
 }
 
-// route serves a request that has passed all checks.
-func (g gate) route(w http.ResponseWriter, r *http.Request, person Identity, granted access) {
+// dispatch serves a request that has passed all checks.
+func (m authMiddleware) dispatch(w http.ResponseWriter, r *http.Request, person Identity, granted access) {
 	if r.URL.Path == sessionPath {
 		w.Header().Set("Content-Type", "application/json")
 		session := map[string]any{"name": nameOf(person), "mayChange": granted == changeAccess}
@@ -172,23 +172,23 @@ func (g gate) route(w http.ResponseWriter, r *http.Request, person Identity, gra
 	}
 
 	if slices.Contains(downloadPaths, r.URL.Path) {
-		g.logDownload(r)
+		m.logDownload(r)
 	}
 
 	inner := r.Clone(r.Context())
 	inner.URL.Path = "/live" + r.URL.Path
 	inner.URL.RawPath = ""
 	if granted == changeAccess {
-		g.ForEditors.ServeHTTP(w, inner)
+		m.ForEditors.ServeHTTP(w, inner)
 	} else {
-		g.ForReaders.ServeHTTP(w, inner)
+		m.ForReaders.ServeHTTP(w, inner)
 	}
 }
 
 // maxLoggedLength is the maximum length of each string in the log.
 const maxLoggedLength = 1024
 
-func (g gate) logDownload(r *http.Request) {
+func (m authMiddleware) logDownload(r *http.Request) {
 	principal, details := Author(r)
 	query := r.URL.Query()
 
@@ -196,12 +196,12 @@ func (g gate) logDownload(r *http.Request) {
 	for _, text := range append([]string{"kind", query.Get("kind"), "key", query.Get("key"), "principal", principal, "from", r.RemoteAddr}, details...) {
 		attrs = append(attrs, wire.Cut(text, maxLoggedLength))
 	}
-	g.Log.InfoContext(sparse.Always(r.Context()), "a member of staff requests a download from the dashboard", attrs...)
+	m.Log.InfoContext(sparse.Always(r.Context()), "a member of staff requests a download from the dashboard", attrs...)
 }
 
 type identityKey struct{}
 
-// Author returns who has sent a request that has passed the gate. The details are key-value pairs for the log.
+// Author returns who has sent a request that has passed the middleware. The details are key-value pairs for the log.
 func Author(r *http.Request) (principal string, details []string) {
 	person, _ := r.Context().Value(identityKey{}).(Identity)
 	return person.Principal, []string{"name", person.Claims.Name, "email", person.Claims.Email}
