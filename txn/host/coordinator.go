@@ -96,7 +96,7 @@ type faults struct {
 	skipAbandonOnPanic        mutations.Switch // a transaction whose function panics is not abandoned
 	treatUnsubmittedAsInDoubt mutations.Switch // a transaction that was certainly not submitted is in doubt too
 	treatLostAsAborted        mutations.Switch // a submission whose answer is lost counts as aborted
-	ignoreLateWounds          mutations.Switch // a silo that wounds an attempt that is over is not notified of that
+	ignoreLateWounds          mutations.Switch // a silo that wounds an attempt after its submission or end is not notified again
 	useLocalClock             mutations.Switch // the timestamps of transactions come from this node's uncorrected clock
 	skipIDRenewal             mutations.Switch // a transaction whose id has become unusable fails
 	guessOutcome              mutations.Switch // a transaction that is not committed is reported as aborted, without logging the abort
@@ -221,7 +221,7 @@ func (c *Coordinator) Atomic(ctx context.Context, closure wire.Closure, initiato
 	case closure.ReadOnly:
 	case initiator != nil:
 		root = initiator.Root()
-	default: // A method may begin a transaction at its silo, and not at its grain.
+	default: // A grain's method may also begin a transaction without an initiator. Its turn is then found through ctx.
 		root = grainhost.RootOf(ctx)
 	}
 	return runTransaction(ctx, c, closure, initiator, root)
@@ -254,7 +254,7 @@ func (x *execution) execute(ctx context.Context) error {
 	outcomeCount := &x.counts.aborted
 	defer func() { outcomeCount.Add(1) }()
 
-	if x.closure.ReadOnly && x.Format() < checksFormat { // an older silo would neither check reads nor refuse changes
+	if x.closure.ReadOnly && x.Format() < checksFormat { // a silo of an earlier release would neither check reads nor refuse changes
 		return fmt.Errorf("txn.ReadAtomic: %w", ErrNoChecks)
 	}
 
@@ -313,7 +313,7 @@ type execution struct {
 	answeredUpTo uint64
 	hasCallID    bool       // the id is that of an external call
 	keepsReply   bool       // the ledger keeps the transaction's value as the reply of that call
-	txnMu        sync.Mutex // guards txn, which late calls of an earlier attempt may still reach
+	txnMu        sync.Mutex // guards txn, which calls that outlive an earlier attempt may still reach
 	txn          *commit.Block
 	funcErr      error // the function's error, if that error ends the transaction
 	retries      int
@@ -327,7 +327,7 @@ type execution struct {
 	cancellations     link.Cancellations
 	// callSilo is the coordinator of the silo that serves call, if that is another node. See parts.go.
 	callSilo    *Coordinator
-	isAnnounced bool
+	isAnnounced bool // callSilo has recorded in the ledger that the call makes changes: see announceChanges
 	readOnlyState
 	planState
 
@@ -341,7 +341,7 @@ type firstAttempt struct {
 	used   bool
 }
 
-// attemptMemory holds the structures that one attempt needs. Late calls may still use it during later attempts.
+// attemptMemory holds the structures that one attempt needs. Calls that outlive the attempt may still use it.
 type attemptMemory struct {
 	branch   link.Branch
 	running  runningAttempt
@@ -361,7 +361,7 @@ func (f *firstAttempt) nextMemory() *attemptMemory {
 // begin gives a transaction its id and its age. The transaction takes the id of its external call if that id is unused
 // (callid.go), and otherwise gets a new one.
 func (c *Coordinator) begin(ctx context.Context, closure wire.Closure, initiator grainhost.Opener, root grainhost.Root) (*execution, error) {
-	// An older silo would not refuse the changes of a read-only transaction.
+	// A silo of an earlier release would not refuse the changes of a read-only transaction.
 	closure.ReadOnly = closure.ReadOnly || root.ReadOnly && c.Format() >= checksFormat
 	x := &execution{Coordinator: c, closure: closure, initiator: initiator}
 	if initiator != nil && closure.Plan != nil {
@@ -441,7 +441,7 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 	x.mu.Unlock()
 
 	if releasedTurn { // enterQueues has released the initiator's turn
-		defer func() { _ = x.planner.Back(ctx, commit.Holder{}) }() // reacquires the turn, which checks again that it may run before it continues
+		defer func() { _ = x.planner.Back(ctx, commit.Holder{}) }() // reacquires the turn, and checks that the turn may continue
 		if err := x.awaitQueues(attemptCtx, branch, participants); err != nil {
 			return x.abandon(branch, err)
 		}

@@ -150,8 +150,8 @@
 //
 // The holder of a slot may have no replica of its ledger, so it reads at the leader (remote.go). Each request names the last
 // position that the silo has seen there, and a leader that is behind refuses it. Before its first load, a silo claims the slot in
-// that ledger. Each save reads the claim, so an earlier holder can save nothing. Grains that have chosen one slot may be in any
-// ledger, so their slot has a claim in each.
+// that ledger. Each save reads the claim, so an earlier holder can save nothing. If a grain's slot is chosen by its first call,
+// and not by a hash of its name, the grains of one slot may be in any ledger. That slot then has a claim in each ledger.
 //
 // # Moves between providers
 //

@@ -230,9 +230,9 @@ func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
 	m.begin(location, r, table)
 }
 
-// locate returns the provider that finds all states of a kind with that location, or a *Misplaced. from and to are the ends
-// of this silo's state.Move. Without a Move, from is its one provider, and to is nil. Providers are compared by their ids,
-// because a Config cannot tell whether two silos mean the same storage.
+// locate returns the provider that finds all states of a kind with that location, or a *Misplaced. from and to are the source
+// and the destination of this silo's state.Move. Without a Move, from is its one provider, and to is nil. Providers are compared
+// by their ids, because a Config cannot tell whether two silos mean the same storage.
 func (p *Providers) locate(ctx context.Context, kind, location string, r enrolment) (state.Provider, error) {
 	from, to := Ends(p.configured, kind)
 	words := strings.Fields(location)
@@ -279,17 +279,17 @@ func (p *Providers) locate(ctx context.Context, kind, location string, r enrolme
 
 	reverse := movePlan{From: m.plan.To, To: m.plan.From}
 
-	// The Move fits if the states are at its old provider, or moving between its two providers in either direction, or at a
+	// The Move applies if the states are at its old provider, or moving between its two providers in either direction, or at a
 	// provider without an id. Before the first migrating silo, the ids in the location may be those of a backup, so any Move
-	// fits.
-	switch fits := location == locationAt(m.plan.From) || location == m.plan.movingLocation() ||
+	// applies.
+	switch applies := location == locationAt(m.plan.From) || location == m.plan.movingLocation() ||
 		location == reverse.movingLocation() || location == atProvider; {
-	case m.plan.From == m.plan.To: // both ends are the same provider, or one is a copy of the other
+	case m.plan.From == m.plan.To: // source and destination are the same provider, or one is a copy of the other
 		if err := checkNotCopy(ctx, kind, from, to); err != nil {
 			return nil, err
 		}
 		return p.locateWithoutMove(ctx, kind, from, words, r)
-	case fits || r.Round == 0:
+	case applies || r.Round == 0:
 		return m, nil
 	case words[0] == moving:
 		return nil, &Misplaced{

@@ -242,15 +242,15 @@ func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
 	return s, err
 }
 
-var errOtherRound = errors.New("a silo with another state.Move has started")
+var errGenerationChanged = errors.New("a silo with another state.Move has started")
 
 // Finish ends the move, after the old provider was emptied under the given generation of the enrolment (Stage.Round).
-func (m *Move) Finish(ctx context.Context, round uint64) error {
+func (m *Move) Finish(ctx context.Context, generation uint64) error {
 	defer m.refreshStatus()
 
 	return m.providers.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
-		if r.Round != round {
-			return errOtherRound
+		if r.Round != generation {
+			return errGenerationChanged
 		}
 		*location = locationAt(m.plan.To)
 		return nil

@@ -16,7 +16,7 @@ import (
 // the next attempt at a grain continues with the tentative version.
 func (c *Coordinator) notifyParticipants(branch *link.Branch, n link.Notice) {
 	var buf [4]string
-	nodes := append(buf[:0], c.Addr) // the initiator's silo may have been wounded without being a participant
+	nodes := append(buf[:0], c.Addr) // the attempt may have been wounded at the initiator's silo, even if no participant is there
 	branch.With(func(b *commit.Block) {
 		// Participants that have released their locks early need not be notified of the submission.
 		nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted)

@@ -60,8 +60,8 @@ func (c *Coordinator) Wound(addr string, a commit.Attempt) {
 }
 
 // Wounded stops an attempt of this coordinator on behalf of an older transaction at the silo with the address from. If the
-// attempt is already submitted or over, that silo has missed the notice, or has admitted a late call of the attempt, so it is
-// notified again.
+// attempt is already submitted or over, that silo has missed the notice, or has admitted a call of the attempt that arrived
+// after the notice, so it is notified again.
 func (c *Coordinator) Wounded(from string, a commit.Attempt) {
 	c.mu.Lock()
 	r := c.attempts[a]

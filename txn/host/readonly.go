@@ -49,7 +49,7 @@ type cut struct {
 }
 
 // ErrNoChecks is the error of a validated read of a variable before checksFormat.
-// Its text reaches peers of other releases, so it must not change.
+// Its text reaches nodes of other releases, so it must not change.
 var ErrNoChecks = fmt.Errorf("reads of variables cannot be validated while a silo, or the client that began the block, runs an "+
 	"older release. Upgrade them: %w", wire.ErrUnsupported)
 

@@ -62,7 +62,8 @@ func (c *Coordinator) readAll(ctx context.Context, ledger int, keys []commit.Sta
 	return all, nil
 }
 
-// choosesSlot reports whether the grains of one slot of a kind may be in any ledger.
+// choosesSlot reports whether the grains of a kind get their slots at their first call, and not from a hash of their names. The
+// grains of one slot may then be in any ledger.
 func (c *Coordinator) choosesSlot(kind string) bool {
 	k := c.Kinds[kind].Grain()
 	return k != nil && k.ChoosesSlot()

@@ -162,7 +162,7 @@ func (s *States) recordSave(c *claim, outcomeKnown bool) {
 	defer c.mu.Unlock()
 
 	c.upTo = s.Blocks.decidedPos.Load()
-	if !outcomeKnown || !s.Blocks.Late() { // older leaders do not report their position
+	if !outcomeKnown || !s.Blocks.Late() { // leaders of earlier releases do not report their position
 		c.version = commit.Attempt{}
 	}
 }

@@ -215,12 +215,12 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 		checkErr = s.check(ctx, d)
 	}
 
-	for round := 0; ; round++ {
-		sleepBeforeRetry(ctx, round)
+	for retry := 0; ; retry++ {
+		sleepBeforeRetry(ctx, retry)
 		var r commit.Result
 		err := checkErr
 		hasResult := checkErr != nil
-		if round == 0 && s.proposal != nil {
+		if retry == 0 && s.proposal != nil {
 			r, applied, err = s.firstResult()
 			hasResult = !errors.Is(err, wire.ErrNotExecuted)
 		}

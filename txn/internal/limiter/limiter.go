@@ -58,7 +58,7 @@ type Lease struct {
 	Run     uint64    `pb:"1,fixed"` // a hash of the run's id
 	Expires time.Time `pb:"2"`
 
-	// Release 0.5 drops these fields when it stores the state.
+	// Martinelli 0.5 drops these fields when it stores the state.
 	ID    string    `pb:"3"` // the run's id
 	Check time.Time `pb:"4"` // when the run is to be asked next
 }
