@@ -86,13 +86,13 @@ func (o origin) variablePage(ctx context.Context, q *eval.Query) (eval.Page, err
 		return eval.Page{}, err
 	}
 
-	form, release, err := o.copyFor(q).Decode(state)
+	decoded, release, err := o.copyFor(q).Decode(state)
 	if err != nil {
 		return eval.Page{}, err
 	}
 	defer release()
 
-	if err := live.Scan(ctx, form); err != nil {
+	if err := live.Scan(ctx, decoded); err != nil {
 		return eval.Page{}, err
 	}
 

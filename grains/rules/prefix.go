@@ -19,7 +19,8 @@ func Prefix[K comparable, H any](f variable.Family[K, H], who Who[string]) Rule 
 	return keyedRule[string, any]("Prefix", f.Name, fixedActions(actionRange), who)
 }
 
-// Under is [Prefix] for an edge.Under. The request's Key is the first field of the family's keys.
+// Under is [Prefix] for an edge.Under, which is the range of a family's keys whose first field has a given value. The request's
+// Key is that value.
 func Under[K, F comparable, H any](f variable.Family[K, H], who Who[F]) Rule {
 	prefixCodec, err := wire.KeyCodecFor[struct{ First F }]()
 	if k := reflect.TypeOf((*K)(nil)).Elem(); k.Kind() != reflect.Struct || k.NumField() < 2 || k.Field(0).Type != reflect.TypeOf((*F)(nil)).Elem() {

@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Show allows showing values in a room of package presence, and removing one's own values. [Read] allows seeing the values of
+// Show allows publishing values to a room of package presence, and removing one's own values. [Read] allows seeing the values of
 // others.
 func Show[K comparable, V any](room Declared[K, V], who Who[K], which ...Which[K, V]) Rule {
 	name, _, _ := room.Declaration()

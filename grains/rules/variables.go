@@ -31,7 +31,7 @@ func readActions(k wire.Kind) ([]action, error) {
 		return []action{"Watch"}, nil
 	case k.Grain() != nil:
 		return []action{"Status", "Data", "Wait"}, nil
-	case k.Variable() != nil && !k.Variable().Family: // following it as the source of a view reveals the same data
+	case k.Variable() != nil && !k.Variable().Family: // reading it as the source of a view reveals the same data
 		return []action{actionRead, actionFollow}, nil
 	}
 
@@ -59,13 +59,13 @@ func writeActions(k wire.Kind) ([]action, error) {
 // perItemRule returns a rule about the items that writes add or remove.
 //
 //go:noinline
-func perItemRule[K comparable, H, E, G, T any](name string, v Declared[K, H], a action,
-	who Who[K], which []Which[K, E], items func(context.Context) ([]G, []T, error)) Rule {
+func perItemRule[K comparable, H, E, Added, Removed any](name string, v Declared[K, H], a action,
+	who Who[K], which []Which[K, E], items func(context.Context) ([]Added, []Removed, error)) Rule {
 	kind, _, _ := v.Declaration()
 	r := keyedRule(name, kind, fixedActions(a), who, which...)
 	r.items = func(ctx context.Context) (added, removed []any, err error) {
-		g, t, err := items(ctx)
-		return boxed(g), boxed(t), err
+		typedAdded, typedRemoved, err := items(ctx)
+		return boxed(typedAdded), boxed(typedRemoved), err
 	}
 
 	return r

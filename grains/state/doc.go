@@ -33,10 +33,10 @@
 // Load records the token, and from then on no owner with a smaller token can save.
 //
 // With storage that offers only compare-and-swap, write the token into each of the grain's records in Load. That
-// changes their versions, so a late save no longer finds the version that it expects.
+// changes their versions, so a delayed save of an earlier owner no longer finds the version that it expects.
 //
 // A provider should also be a [Lister]. Silos then convert and move the values of grains that nobody calls. Otherwise
 // migrations, and moves away from it, never finish. If it is a [Pinger], silos report that its storage is down before a
-// call needs it. siloctl status then also reports, for an hour, if the storage is empty or has reverted by more than 15
-// seconds.
+// call needs it. siloctl status then also reports, for an hour, if the storage is empty or has been rolled back by more
+// than 15 seconds.
 package state

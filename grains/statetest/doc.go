@@ -6,10 +6,10 @@
 package statetest
 
 // For maintainers: statetest.go has the test cases for every provider, list.go those for a state.Lister, forget.go those for a
-// state.Fencer, and late.go those for saves that arrive late.
+// state.Fencer, and late.go those for saves that reach the storage after they have timed out.
 //
 // # Terms
 //
-// An owner (state.Owner) is a silo's claim on a grain, with a fencing token that is greater for each later owner. After an owner
+// An owner (state.Owner) is an activation of a grain, with a fencing token that is greater for each later owner. After an owner
 // has loaded, the provider must refuse earlier owners with state.ErrFenced: they are fenced. A version identifies one stored
 // value. A save specifies the version that it replaces, and a save without a value clears the field.

@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
-// RunForgetting is [Run] with owners that have Forget set. It also tests that the provider lists no field without a value, and
-// that it fences the saves of such fields.
+// RunForgetting is [Run] with [state.Owner.Forget] set, which lets the provider remove the records of fields without a value. It
+// also tests that the provider lists no such field, and that it fences the saves of such fields.
 func RunForgetting(t *testing.T, open func(t *testing.T) state.Fencer) {
 	Run(t, func(t *testing.T) state.Provider { return Forgetting(open(t)) })
 	t.Run("a field without a value has no record", func(t *testing.T) { testForgotten(t, open(t)) })

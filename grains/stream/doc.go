@@ -7,7 +7,7 @@
 //	//grain:subscribe Sales
 //	func (r *report) OnSale(ctx context.Context, s Sale, at stream.Position) error
 //
-// A stream is declared as a package-level variable, for which grainc generates an entry in Shared. Events of one key are ordered.
+// A stream is declared as a package-level variable, which grainc lists in the generated function Shared. Events of one key are ordered.
 // They are kept by the silos' Config.Streams: package natsserver runs NATS JetStream in the silos, and natsstream uses servers of
 // your own. In-memory silos, such as those in tests, need no setting. They keep events indefinitely, unless they get a
 // [NewMemoryWith]. A silo refuses to start with a setting that can never work.
@@ -42,7 +42,7 @@
 // A dead letter has a copy of its event, so it outlasts the stream's MaxAge. If the limit of dead letters has been reached, the
 // key waits.
 //
-// Events that are queued behind the first event of their key are sent in one call, and each gets its own turn. If that call is
+// Events that are queued after the first event of their key are sent in one call, and each gets its own turn. If that call is
 // not answered, the attempt counts against its first event, and all the events are redelivered one by one.
 //
 // Each method reads the stream in 16 partitions, each on one silo at a time. A partition has up to 1,024 events, or
@@ -69,10 +69,10 @@
 //
 // A partition's events pass through a window, in which each key has a queue. A queue that fails or is slow leaves the window,
 // keeps 64 KiB in memory, and reads the rest again by its key. The ledger has two records for each partition. One holds the
-// position before which all events have been delivered; earlier releases read it too. The other holds the keys that are behind
-// and the counts of attempts, and exists only while there are any.
+// position before which all events have been delivered; earlier releases read it too. The other holds the keys whose queues have
+// left the window, and the counts of attempts, and exists only while there are any.
 //
-// Events that wait behind the first event of their key are sent in the same call, as a batch of up to 64 more events
+// Events that are queued after the first event of their key are sent in the same call, as a batch of up to 64 more events
 // and 32 KiB. No event waits for a batch to fill. The grain's silo starts no further event of a batch after 10 ms
 // (tuning.Values.SeriesTime). Its reply has the outcome of the last event that ran, and the number of events that succeeded
 // before it. The sender keeps the rest, and next sends about twice as many events as the grain handled. Events are sent one by

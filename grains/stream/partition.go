@@ -300,9 +300,9 @@ func (f *partitionDelivery) refill(ctx context.Context, q *keyQueue) (more bool,
 }
 
 // deliverWithRetries calls the method with the first event of a queue until it has succeeded, or the event is a dead letter or
-// deleted. A batch may make a later event the first. A call that no grain has accepted is repeated without counting as an
-// attempt. The same holds, for up to wire.OutageTime, for a call that fails because a grain that it called lost its silo. It
-// returns false if ctx ends first.
+// deleted. If part of a batch succeeds, it continues with the event that is then first in the queue. A call that no grain has
+// accepted is repeated without counting as an attempt. The same holds, for up to wire.OutageTime, for a call that fails because a
+// grain that it called lost its silo. It returns false if ctx ends first.
 func (f *partitionDelivery) deliverWithRetries(ctx context.Context, q *keyQueue, e wire.Event) (done bool) {
 	grainID := wire.NewID(f.kind, e.Key)
 	limit := f.maxAttempts()
@@ -433,32 +433,32 @@ func (f *partitionDelivery) recordFailure(q *keyQueue, attempts int, template *w
 func (f *partitionDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, attempts int, cause error) bool {
 	args := f.argsOf(e)
 	args.Again = true
-	letter := wire.Letter{
+	deadLetter := wire.Letter{
 		Grain: wire.NewID(f.kind, e.Key), Method: f.Handler.method, Number: wire.DeliverNumber, Timeout: f.limits.Timeout,
 		Args: deliveryCodec.Append(nil, args),
 	}
 
-	return storeDeadLetter(ctx, f.events, letter, f.stream, e, attempts, cause, func() bool { return f.skipIfDeleted(q, e) }, func(err error) {
+	return storeDeadLetter(ctx, f.events, deadLetter, f.stream, e, attempts, cause, func() bool { return f.skipIfDeleted(q, e) }, func(err error) {
 		f.recordFailure(q, attempts, warnDeadLetterFails, fmt.Errorf("%w; the event has failed with: %w", err, cause))
 	})
 }
 
 // storeDeadLetter stores the dead letter of an event, and calls onFailure whenever that fails. It returns false if ctx ends
 // first. The silo calls isDeleted to learn whether the event was deleted meanwhile, so that no dead letter outlasts a deletion.
-func storeDeadLetter(ctx context.Context, events wire.EventService, letter wire.Letter, stream string,
+func storeDeadLetter(ctx context.Context, events wire.EventService, deadLetter wire.Letter, stream string,
 	e wire.Event, attempts int, cause error, isDeleted func() bool, onFailure func(error)) bool {
-	letter.Source = wire.FromStream
-	letter.Name = fmt.Sprintf("%s/%d/%d", stream, e.Position, e.Time.UnixNano())
-	letter.Stream = stream
-	letter.Position = e.Position
-	letter.Due = e.Time
-	letter.Tries = attempts
-	letter.Error = fmt.Sprint(cause)
-	letter.Values = e.Values
+	deadLetter.Source = wire.FromStream
+	deadLetter.Name = fmt.Sprintf("%s/%d/%d", stream, e.Position, e.Time.UnixNano())
+	deadLetter.Stream = stream
+	deadLetter.Position = e.Position
+	deadLetter.Due = e.Time
+	deadLetter.Tries = attempts
+	deadLetter.Error = fmt.Sprint(cause)
+	deadLetter.Values = e.Values
 
 	for n := 0; ; n++ {
 		storeCtx, cancel := context.WithTimeout(ctx, publishTimeout)
-		err := events.GiveUp(storeCtx, letter, isDeleted)
+		err := events.GiveUp(storeCtx, deadLetter, isDeleted)
 		cancel()
 
 		if err == nil || ctx.Err() != nil {

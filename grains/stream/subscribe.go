@@ -238,7 +238,7 @@ func (s *subscriber[E]) deliverWithRetries(e wire.Event, f func(context.Context)
 	return true
 }
 
-// giveUp stores the dead letter of an event. It returns false if the subscription has ended before the letter was stored.
+// giveUp stores the dead letter of an event. It returns false if the subscription has ended before the dead letter was stored.
 func (s *subscriber[E]) giveUp(e wire.Event, attempts int, cause error) bool {
 	if s.silo == nil || e.Mark != 0 { // nothing can store a dead letter, or the event came without its data
 		s.report(cause)
@@ -251,14 +251,14 @@ func (s *subscriber[E]) giveUp(e wire.Event, attempts int, cause error) bool {
 		redelivery.Large = true
 	}
 
-	letter := redelivery.Letter(s.grain)
+	deadLetter := redelivery.Letter(s.grain)
 	name := s.ref.GrainID().Kind()
 	firstCtx, cancel := context.WithTimeout(s.silo.Life(), ledgerTimeout) // the first attempt outlasts the activation, which the failure may have ended
 	defer cancel()
 
 	isDeleted := func() bool { return e.Position <= s.deleted.Load() }
-	return storeDeadLetter(firstCtx, s.silo, letter, name, e, attempts, cause, isDeleted, func(error) { cancel() }) ||
-		storeDeadLetter(s.ctx, s.silo, letter, name, e, attempts, cause, isDeleted, s.report)
+	return storeDeadLetter(firstCtx, s.silo, deadLetter, name, e, attempts, cause, isDeleted, func(error) { cancel() }) ||
+		storeDeadLetter(s.ctx, s.silo, deadLetter, name, e, attempts, cause, isDeleted, s.report)
 }
 
 // redeliver retries a dead letter.

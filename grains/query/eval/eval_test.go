@@ -145,7 +145,7 @@ func TestHiddenFieldsShowNowhere(t *testing.T) {
 		page := pageOf(t, usual, `{"size":1,"after":"`+next+`"}`, rows...)
 		require.Equal(t, []string{want.Elem}, page.Rows, "Go code gets each row once")
 		next = page.Next
-		cursor, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(next, nextPrefix))
+		cursor, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(next, cursorPrefix))
 		require.NoError(t, err)
 		require.NotContains(t, string(cursor), "secret")
 	}

@@ -121,8 +121,8 @@ func (q *Query) setRows(k *transcode.Kind, grouped bool) error {
 	case t.Lattice == "Set" || t.Lattice == "RWSet" || t.Lattice == "GSet":
 		q.filter.row = t.Of[0]
 	case t.Lattice == "Map":
-		halves := []transcode.Field{{Number: 1, Name: "key", Type: t.Of[0]}, {Number: 2, Name: "value", Type: t.Of[1]}}
-		q.filter.row = &transcode.Type{Name: "an entry of " + k.Name, Class: transcode.Entry, Of: t.Of, Fields: halves}
+		entryFields := []transcode.Field{{Number: 1, Name: "key", Type: t.Of[0]}, {Number: 2, Name: "value", Type: t.Of[1]}}
+		q.filter.row = &transcode.Type{Name: "an entry of " + k.Name, Class: transcode.Entry, Of: t.Of, Fields: entryFields}
 		q.isMap, q.byKey = true, !t.Of[0].HidesFields()
 	default:
 		return invalidQuery("name", "a query reads a set, a map or a view. Declare a view of %s, and query that", k.Name)
@@ -256,12 +256,12 @@ func (q *Query) appendKey(key []byte, row value, encoded []byte) []byte {
 	return key
 }
 
-// A cursor's text is nextPrefix and Base64 of the signature, the count of rows, and the key.
-const nextPrefix, nextHeader = "q", 8
+// A cursor's text is cursorPrefix and Base64 of the signature, the count of rows, and the key.
+const cursorPrefix, cursorHeaderLen = "q", 8
 
 func (q *Query) encodeCursor(c cursor) string {
 	header := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, q.signature), c.rows)
-	return nextPrefix + base64.RawURLEncoding.EncodeToString(append(header, c.key...))
+	return cursorPrefix + base64.RawURLEncoding.EncodeToString(append(header, c.key...))
 }
 
 func (q *Query) setAfter(json []byte) error {
@@ -270,13 +270,13 @@ func (q *Query) setAfter(json []byte) error {
 	}
 
 	text, _ := transcode.Text(json) // A value that is not a string fails the prefix check.
-	text, hasPrefix := strings.CutPrefix(text, nextPrefix)
+	text, hasPrefix := strings.CutPrefix(text, cursorPrefix)
 	b, err := base64.RawURLEncoding.DecodeString(text)
-	if !hasPrefix || err != nil || len(b) < nextHeader || binary.BigEndian.Uint32(b) != q.signature || !q.declared.accepts(string(b[nextHeader:])) {
+	if !hasPrefix || err != nil || len(b) < cursorHeaderLen || binary.BigEndian.Uint32(b) != q.signature || !q.declared.accepts(string(b[cursorHeaderLen:])) {
 		return invalidQuery("after", "this is not the next of a page with this order and these fields. Start again with the first page")
 	}
 
-	q.after = cursor{string(b[nextHeader:]), binary.BigEndian.Uint32(b[4:])}
+	q.after = cursor{string(b[cursorHeaderLen:]), binary.BigEndian.Uint32(b[4:])}
 	return nil
 }
 

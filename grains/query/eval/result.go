@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// A Result holds all rows of the source that match a query, sorted by their keys (sorted.go). Its user calls Apply with the
+// A Result holds all rows of the source that match a query, sorted by their keys (sorted.go). The caller calls Apply with the
 // source's rows and then with each change, and Page or JSON for the page that the query asks for. A Result also estimates
 // its memory and its work, so that a caller can limit them.
 //
@@ -98,7 +98,7 @@ func (r *Result) match(change []Row, reserve func(grown int) error) (affected bo
 	}
 
 	if affected && r.query.declared != nil {
-		r.matches.search(&match{key: r.query.after.key}) // Page repeats this search, and could not report a panic of the order.
+		r.matches.search(&match{key: r.query.after.key}) // Page repeats this search, and could not report a panic in the declared order.
 	}
 
 	return affected, r.matches.failure
@@ -236,7 +236,7 @@ func (r *Result) Page() Page {
 	return page
 }
 
-// JSON returns that page as an object with items, total and next.
+// JSON returns the page that the query asks for, as an object with items, total and next.
 func (r *Result) JSON() (json []byte, err error) {
 	page := r.Page()
 	json = append(json, `{"items":[`...)

@@ -18,7 +18,7 @@ type rows struct {
 	mergePath *path
 
 	all     []string
-	index   map[string]indexEntry // by the row, or by its sort key if such rows count as one
+	index   map[string]indexEntry // by the row, or by its sort key if mergePath is set
 	ids     []string              // for each row in all, its key in index; nil if the keys are the rows themselves
 	count   int64                 // the sum of the weights
 	bytes   int64                 // the sum of the rows' sizes times their weights

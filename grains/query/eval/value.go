@@ -120,8 +120,8 @@ func eachPacked(t *transcode.Type, packed []byte, visit func(value)) {
 	for len(packed) > 0 {
 		bits, size := protowire.ConsumeVarint(packed)
 		if t.Class == transcode.Float && t.Len == 32 {
-			short, n := protowire.ConsumeFixed32(packed)
-			bits = uint64(short)
+			bits32, n := protowire.ConsumeFixed32(packed)
+			bits = uint64(bits32)
 			size = n
 		} else if t.Class == transcode.Float {
 			bits, size = protowire.ConsumeFixed64(packed)

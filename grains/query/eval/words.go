@@ -183,7 +183,7 @@ func (w *wordWriter) write(r rune) {
 	}
 
 	c := classOf(r)
-	endsFlag := w.halfFlag && isFlagLetter(r)
+	endsFlag := w.halfFlag && isRegionalIndicator(r)
 	if w.last != separator && c != w.last && (c == separator || c >= emoji || w.last >= emoji) {
 		w.normalized = append(w.normalized, endOfWord)
 	}
@@ -195,7 +195,7 @@ func (w *wordWriter) write(r rune) {
 		w.normalized = utf8.AppendRune(w.normalized, r)
 	}
 
-	w.last, w.halfFlag = c, isFlagLetter(r) && !endsFlag
+	w.last, w.halfFlag = c, isRegionalIndicator(r) && !endsFlag
 }
 
 func classOf(r rune) class {
@@ -248,9 +248,9 @@ func isIgnored(r rune) bool { return r == 0x0640 || unicode.Is(unicode.Cf, r) &&
 
 func isSkinTone(r rune) bool { return 0x1F3FB <= r && r <= 0x1F3FF }
 
-// Two flag letters are the flag of a country. Tags after a black flag make the flag of a region, such as Scotland.
-func isFlagLetter(r rune) bool { return 0x1F1E6 <= r && r <= 0x1F1FF }
-func isFlagTag(r rune) bool    { return 0xE0020 <= r && r <= 0xE007F }
+// Two regional indicators are the flag of a country. Tags after a black flag make the flag of a region, such as Scotland.
+func isRegionalIndicator(r rune) bool { return 0x1F1E6 <= r && r <= 0x1F1FF }
+func isFlagTag(r rune) bool           { return 0xE0020 <= r && r <= 0xE007F }
 
 // isAccent reports whether people leave a mark out when they search. The marks of other scripts are vowels that they type.
 func isAccent(mark rune) bool {

@@ -283,7 +283,7 @@ func (s *Store) Load(_ context.Context, owner state.Owner, fields []state.Field)
 	defer s.users.Done()
 
 	records := make([]state.Record, len(fields))
-	batches, err := s.claim(owner, fields)
+	batches, err := s.fenceSlot(owner, fields)
 	if err != nil {
 		return nil, err
 	}
@@ -308,8 +308,8 @@ func (s *Store) Load(_ context.Context, owner state.Owner, fields []state.Field)
 	return records, nil
 }
 
-// claim records the owner's fencing token for its slot, and returns the batches that contain the last saves of the fields.
-func (s *Store) claim(owner state.Owner, fields []state.Field) (batches []*saveBatch, err error) {
+// fenceSlot records the owner's fencing token for its slot, and returns the batches that contain the last saves of the fields.
+func (s *Store) fenceSlot(owner state.Owner, fields []state.Field) (batches []*saveBatch, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -217,7 +217,7 @@ func (p provider) save(ctx context.Context, owner state.Owner, f state.Field, r 
 		if expected == 0 || attempt > 0 {
 			current, revision, err := p.get(q, recordKey)
 			if err == nil && revision == 0 && r.Version != "" && owner.Forget { // a later owner may have purged it
-				if _, err := p.claim(*q, owner, 0); err != nil {
+				if _, err := p.fenceSlot(*q, owner, 0); err != nil {
 					return "", err
 				}
 			}

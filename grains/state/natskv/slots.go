@@ -80,9 +80,9 @@ func (p provider) disablePurges(q requests, owner state.Owner) error {
 	return err
 }
 
-// claim raises the slot's token to the owner's, at a revision greater than after. It fails with state.ErrFenced if the slot
+// fenceSlot raises the slot's token to the owner's, at a revision greater than after. It fails with state.ErrFenced if the slot
 // has a greater token. In both cases it reports whether the slot keeps its empty records.
-func (p provider) claim(q requests, owner state.Owner, after uint64) (keepsEmpty bool, _ error) {
+func (p provider) fenceSlot(q requests, owner state.Owner, after uint64) (keepsEmpty bool, _ error) {
 	r, err := p.raiseSlot(q, owner, record{token: owner.Token}, after)
 	if err == nil && r.token > owner.Token {
 		err = fencedError(r, owner)
@@ -108,7 +108,7 @@ func (p provider) reserve(q requests, owner state.Owner, recordKey string, empty
 		}
 	}
 
-	_, err = p.claim(q, owner, emptyRevision)
+	_, err = p.fenceSlot(q, owner, emptyRevision)
 	if isFenced(err) {
 		_ = p.purgeEmpty(&q, owner, recordKey, emptyRevision) // if this fails, the grain's next load purges the record
 	}
@@ -129,9 +129,9 @@ func (p provider) purgeEmpty(q *requests, owner state.Owner, recordKey string, r
 		return err
 	}
 
-	keepsEmpty, claimErr := p.claim(*q, owner, revision)
-	if keepsEmpty || claimErr != nil && !isFenced(claimErr) {
-		return claimErr
+	keepsEmpty, fenceErr := p.fenceSlot(*q, owner, revision)
+	if keepsEmpty || fenceErr != nil && !isFenced(fenceErr) {
+		return fenceErr
 	}
 
 	if err := q.send(func(ctx context.Context) error {
@@ -140,7 +140,7 @@ func (p provider) purgeEmpty(q *requests, owner state.Owner, recordKey string, r
 		return fmt.Errorf("natskv: %w", err)
 	}
 
-	return claimErr
+	return fenceErr
 }
 
 // Fence implements state.Fencer.

@@ -267,7 +267,7 @@ func (p provider) Load(ctx context.Context, owner state.Owner, fields []state.Fi
 
 	if err := p.transact(ctx, func(b *pgx.Batch) {
 		if owner.Forget {
-			claimSlot(b, owner, slot)
+			ensureSlotRow(b, owner, slot)
 		}
 
 		for _, ref := range refs {
@@ -372,7 +372,7 @@ func (p provider) Save(ctx context.Context, owner state.Owner, f state.Field, r 
 func queueSave(b *pgx.Batch, owner state.Owner, ref, slot rowRef, expected int64, value []byte) (q *pgx.QueuedQuery) {
 	deletesRow := owner.Forget && value == nil
 	if expected == 0 || deletesRow {
-		claimSlot(b, owner, slot)
+		ensureSlotRow(b, owner, slot)
 	}
 
 	if expected != 0 {

@@ -24,8 +24,8 @@ const (
 	// slotSuffix is appended to the kind in the row of a slot. The key of that row is the slot's number.
 	slotSuffix = "\x00slot"
 
-	// claimSQL is like upsertTokenSQL in postgres.go, but takes no lock if the row already has the owner's token.
-	claimSQL = `
+	// upsertSlotSQL is like upsertTokenSQL in postgres.go, but takes no lock if the row already has the owner's token.
+	upsertSlotSQL = `
 INSERT INTO martinelli_state AS s (kind, key, field, token) SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric
 WHERE NOT EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token >= $4::numeric)
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
@@ -70,13 +70,13 @@ func slotRowRef(kind string, slot int, token string) rowRef {
 	return rowRef{[]byte(kind + slotSuffix), []byte(strconv.Itoa(slot)), 0, token}
 }
 
-// claimSlot queues the statements that ensure that a slot has a row. They raise its token to the owner's only if Forget is set.
-func claimSlot(b *pgx.Batch, owner state.Owner, slot rowRef) {
+// ensureSlotRow queues the statements that ensure that a slot has a row. They raise its token to the owner's only if Forget is set.
+func ensureSlotRow(b *pgx.Batch, owner state.Owner, slot rowRef) {
 	if !owner.Forget {
 		slot.token = "0"
 	}
 
-	b.Queue(claimSQL, slot.args()...)
+	b.Queue(upsertSlotSQL, slot.args()...)
 	if len(owner.Grain.Kind())+len(owner.Grain.Key()) > maxShortKeyBytes {
 		b.Queue(shareSlotSQL, slot.kind, slot.key, slot.field)
 	}

@@ -98,7 +98,7 @@ package natsserver
 //
 // The server set
 //
-// A serverSet (servers.go), called g in the code, is changed only by compare-and-swap, with a function called replace. Its field
+// A serverSet (servers.go), called set in the code, is changed only by compare-and-swap, with a function called replace. Its field
 // Servers lists the store ids. Three further fields name a silo while a change is in progress:
 //
 //   - From has the events in its directory of the previous epoch, and copies them to the new servers. Nobody publishes until it

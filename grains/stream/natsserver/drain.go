@@ -15,7 +15,7 @@ import (
 // KeepsAlone implements wire.EventKeeper. It reports whether only the silo with that store id has the events. If store is this
 // silo's id, it also returns an error while the other servers still need this one.
 func (s *supervisor) KeepsAlone(store string) (bool, error) {
-	g, _, err := s.readSet()
+	set, _, err := s.readSet()
 	if err != nil {
 		return false, err
 	}
@@ -23,10 +23,10 @@ func (s *supervisor) KeepsAlone(store string) (bool, error) {
 	members := s.site.Members()
 
 	// The remaining checks are only for this silo itself, and only if it stores events.
-	if alone := g.dependsOn(store, members); alone || store != s.site.Store || !slices.Contains(g.Servers, store) {
-		return alone, nil
+	if hasOnlyCopy := set.dependsOn(store, members); hasOnlyCopy || store != s.site.Store || !slices.Contains(set.Servers, store) {
+		return hasOnlyCopy, nil
 	}
-	if g.isChanging(members) {
+	if set.isChanging(members) {
 		return false, errors.New("the servers of streams are adapting to a silo that has come or gone")
 	}
 
@@ -35,15 +35,15 @@ func (s *supervisor) KeepsAlone(store string) (bool, error) {
 
 // dependsOn reports whether only the silo with that store id has the events. A server that is joining may have none yet, so it
 // does not count.
-func (g serverSet) dependsOn(store string, members map[string]string) bool {
-	hasEvents := func(id string) bool { return id != store && id != g.Joining && members[id] != "" }
-	return g.From == store || slices.Contains(g.Servers, store) && store != g.Joining && !slices.ContainsFunc(g.Servers, hasEvents)
+func (set serverSet) dependsOn(store string, members map[string]string) bool {
+	hasEvents := func(id string) bool { return id != store && id != set.Joining && members[id] != "" }
+	return set.From == store || slices.Contains(set.Servers, store) && store != set.Joining && !slices.ContainsFunc(set.Servers, hasEvents)
 }
 
 // isChanging reports whether a server is joining, leaving or retiring, or the server of a removed silo still has a vote.
-func (g serverSet) isChanging(members map[string]string) bool {
-	removed := slices.ContainsFunc(g.Servers, func(id string) bool { return members[id] == "" })
-	return g.Joining != "" || g.Leaving != "" || len(g.Retiring) > 0 || removed
+func (set serverSet) isChanging(members map[string]string) bool {
+	removed := slices.ContainsFunc(set.Servers, func(id string) bool { return members[id] == "" })
+	return set.Joining != "" || set.Leaving != "" || len(set.Retiring) > 0 || removed
 }
 
 // checkReplicated returns an error if this silo may have the only complete replica of a stream.

@@ -64,12 +64,12 @@ func (s *supervisor) requestRetirement(ctx context.Context) (needed bool, err er
 		return true, nil
 	}
 
-	g, replace, err := s.readSetContext(ctx)
+	set, replace, err := s.readSetContext(ctx)
 	if err != nil {
 		return true, fmt.Errorf("read the list of servers: %w", err)
 	}
-	remaining := intersect(g.Servers, staying)
-	if !slices.Contains(g.Servers, self) || len(remaining) < minRemaining {
+	remaining := intersect(set.Servers, staying)
+	if !slices.Contains(set.Servers, self) || len(remaining) < minRemaining {
 		return false, nil
 	}
 
@@ -77,23 +77,23 @@ func (s *supervisor) requestRetirement(ctx context.Context) (needed bool, err er
 	if err == nil && !allListed {
 		err = errors.New("some streams have no leader")
 	}
-	if slices.Contains(g.Retiring, self) {
+	if slices.Contains(set.Retiring, self) {
 		return true, err
 	}
 
 	lacksMajority := func(servers []string) bool {
 		return slices.Contains(servers, self) && 2*len(intersect(servers, remaining)) <= len(servers)
 	}
-	if lacksMajority(g.Servers) || slices.ContainsFunc(streams, func(p peers) bool { return lacksMajority(p.all) }) {
-		g.Retiring = without(g.Servers, remaining)
-		return true, replace(g)
+	if lacksMajority(set.Servers) || slices.ContainsFunc(streams, func(p peers) bool { return lacksMajority(p.all) }) {
+		set.Retiring = without(set.Servers, remaining)
+		return true, replace(set)
 	}
 
 	// A replica on a server that stays may still be catching up, as after an earlier retirement. A stream without a leader is not
 	// listed, and may have a replica here.
-	isFilling := func(p peers) bool { return slices.Contains(p.all, self) && !p.isCompleteOn(remaining) }
+	isCatchingUp := func(p peers) bool { return slices.Contains(p.all, self) && !p.isCompleteOn(remaining) }
 
-	return err != nil || slices.ContainsFunc(streams, isFilling), err
+	return err != nil || slices.ContainsFunc(streams, isCatchingUp), err
 }
 
 // listPeers returns the servers of each stream, and whether all streams have answered.

@@ -21,22 +21,22 @@ import (
 // The server of a removed silo is deleted from the set in the ledger last, after NATS has dropped it and has adapted the numbers
 // of replicas. So after a failure or a change of leader, the ledger still shows what is to be done. maintain returns when it has
 // changed a number of replicas or the set, and the next step continues.
-func (s *supervisor) maintain(g serverSet, replace func(serverSet) error, members map[string]string, removed []string) (settled bool, err error) {
+func (s *supervisor) maintain(set serverSet, replace func(serverSet) error, members map[string]string, removed []string) (settled bool, err error) {
 	// next is the new set: without the servers of removed silos, and with the change of a leaving server into a standby
 	// completed.
-	next := g
-	next.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(removed, id) })
+	next := set
+	next.Servers = slices.DeleteFunc(slices.Clone(set.Servers), func(id string) bool { return slices.Contains(removed, id) })
 	next.Leaving = ""
-	next.Retiring = intersect(g.Retiring, next.Servers)
+	next.Retiring = intersect(set.Retiring, next.Servers)
 
-	if len(removed) > 0 || g.Leaving != "" {
+	if len(removed) > 0 || set.Leaving != "" {
 		if err := s.removeServers(next.Servers); err != nil {
 			return false, err
 		}
 	}
 
 	zones, leaderZone := s.zones(members)
-	if err := s.watch(); err != nil { // a new stream may have too few replicas, or have them in one zone
+	if err := s.watchElections(); err != nil { // a new stream may have too few replicas, or have them in one zone
 		return false, err
 	}
 
@@ -51,7 +51,7 @@ func (s *supervisor) maintain(g serverSet, replace func(serverSet) error, member
 		return false, err
 	}
 
-	l, err := s.layout(g, members, zones, streams, allListed)
+	l, err := s.layout(set, members, zones, streams, allListed)
 	if err != nil {
 		return false, err
 	}
@@ -59,7 +59,7 @@ func (s *supervisor) maintain(g serverSet, replace func(serverSet) error, member
 	s.zoneRisks.Store(new(l.zoneRisks()))
 
 	// If the retirement cannot continue now, the changes below may be what it is waiting for.
-	changed, retireErr := s.retire(g, replace, members, removed, l)
+	changed, retireErr := s.retire(set, replace, members, removed, l)
 	if changed {
 		return false, retireErr
 	}
@@ -67,7 +67,7 @@ func (s *supervisor) maintain(g serverSet, replace func(serverSet) error, member
 		return false, err
 	}
 
-	if g.Joining != "" && s.isJoinOver(g.Joining, removed) {
+	if set.Joining != "" && s.isJoinOver(set.Joining, removed) {
 		next.Joining = ""
 	}
 
@@ -76,18 +76,18 @@ func (s *supervisor) maintain(g serverSet, replace func(serverSet) error, member
 			return false, nil
 		}
 		// The events move to a new epoch, whose server runs without a NATS cluster.
-		next.Epoch, next.From = g.Epoch+1, next.Servers[0]
+		next.Epoch, next.From = set.Epoch+1, next.Servers[0]
 	}
 
-	if len(removed) > 0 || next.Joining != g.Joining || g.Leaving != "" {
+	if len(removed) > 0 || next.Joining != set.Joining || set.Leaving != "" {
 		return false, replace(next)
 	}
-	if len(g.Retiring) > 0 {
+	if len(set.Retiring) > 0 {
 		return false, retireErr
 	}
 
 	// A silo that is stopping may mark servers as retiring at any moment, so the leader keeps checking while one is running.
-	if s.hasLeavingServer(g) {
+	if s.hasStoppingServer(set) {
 		return false, nil
 	}
 
@@ -104,7 +104,7 @@ func (s *supervisor) maintain(g serverSet, replace func(serverSet) error, member
 
 	leadersPlaced, err := s.preferLeaders(c, l, leaderZone)
 	caughtUp := len(zones) == 0 || len(s.local.laggingSince) == 0 // otherwise zoneRisks will change over time, so step must run again
-	return l.allListed && spread && leadersPlaced && caughtUp && g.isSettled(members, zones), err
+	return l.allListed && spread && leadersPlaced && caughtUp && set.isSettled(members, zones), err
 }
 
 // isJoinOver reports whether the wait for the joining server id is over: it has caught up, its silo was removed, or it has taken
@@ -133,7 +133,7 @@ func (s *supervisor) lowerQuorum(remaining int) error {
 	}
 
 	if remaining == 1 {
-		if err := s.startCompanion(); err != nil {
+		if err := s.startHelperServer(); err != nil {
 			return fmt.Errorf("go on without the other servers: %w", err)
 		}
 	}
@@ -175,11 +175,11 @@ func (s *supervisor) rescue(votes int) error {
 	return s.callAPI(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: votes}, &resp, &resp.ApiResponse)
 }
 
-// startCompanion starts a second server in this process, which stores nothing and only connects to this silo's server. The
+// startHelperServer starts a second server in this process, which stores nothing and only connects to this silo's server. The
 // last remaining server needs it: NATS applies its Raft log and holds an election only after its first route, and that log
 // may have events that were acknowledged.
-func (s *supervisor) startCompanion() (err error) {
-	if s.local.companion != nil {
+func (s *supervisor) startHelperServer() (err error) {
+	if s.local.helperServer != nil {
 		return nil
 	}
 
@@ -200,7 +200,7 @@ func (s *supervisor) startCompanion() (err error) {
 	o.DontListen = false
 	o.Host = "127.0.0.1"
 	o.Port = server.RANDOM_PORT
-	s.local.companion, err = s.launch(o)
+	s.local.helperServer, err = s.launch(o)
 
 	return err
 }

@@ -21,17 +21,17 @@ import (
 // apiTimeout is how long a server may take to answer. A server without a leader does not answer at all.
 const apiTimeout = 10 * time.Second
 
-// move copies the events from this silo's server of the previous epoch to the servers of g. Nobody publishes meanwhile. It can be
-// repeated after a crash: it first removes each stream from the new servers, and the old directory stays until step has recorded
+// move copies the events from this silo's server of the previous epoch to the servers of set. Nobody publishes meanwhile. It can
+// be repeated after a crash: it first removes each stream from the new servers, and the old directory stays until step has recorded
 // the move in the ledger.
-func (s *supervisor) move(g serverSet) error {
-	dir := s.dirOf(g.Epoch - 1)
+func (s *supervisor) move(set serverSet) error {
+	dir := s.dirOf(set.Epoch - 1)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		// Nothing to move, unless the list of files (files.go) shows that the directory is lost.
 		return s.checkFiles(dir, true)
 	}
 
-	s.setReason("events move to the servers of %d silos", len(g.Servers))
+	s.setReason("events move to the servers of %d silos", len(set.Servers))
 	source, err := s.launch(s.standaloneOptions(dir))
 	if err != nil {
 		return err

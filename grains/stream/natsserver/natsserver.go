@@ -27,7 +27,7 @@ import (
 // This file contains what the silo uses: Server, and the supervisor that Open returns as the silo's wire.EventLog. Open does not
 // wait for a server. The supervisor's goroutine (servers.go) starts one, calls serve when it is ready, and calls pause before it
 // stops. Append, Read and Delete wait in awaitLog until a server is ready, and then use package natsstream. The supervisor is
-// also the dialer of that package's connection, so the connection follows when the server is replaced.
+// also the dialer of that package's connection, so that it reconnects to the new server after a replacement.
 
 // Config has the settings that the servers need in addition to the silos' own configuration. Its zero value works.
 type Config struct {

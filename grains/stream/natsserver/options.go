@@ -43,9 +43,9 @@ func (s *supervisor) standaloneOptions(dir string) *server.Options {
 }
 
 // clusterOptions returns the options of a server that is one of several.
-func (s *supervisor) clusterOptions(dir string, g serverSet) (*server.Options, error) {
+func (s *supervisor) clusterOptions(dir string, set serverSet) (*server.Options, error) {
 	o := s.standaloneOptions(dir)
-	o.JetStream, o.Tags = slices.Contains(g.Servers, s.site.Store), []string{tagOf(s.site.Store)}
+	o.JetStream, o.Tags = slices.Contains(set.Servers, s.site.Store), []string{tagOf(s.site.Store)}
 	host, port, err := routeAddress(s.site.Listen)
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (s *supervisor) clusterOptions(dir string, g serverSet) (*server.Options, e
 	}
 
 	o.Cluster.TLSTimeout = 5
-	o.Routes = s.routes(g.Servers)
+	o.Routes = s.routes(set.Servers)
 	return o, nil
 }
 

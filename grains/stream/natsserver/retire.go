@@ -56,22 +56,22 @@ func without(ids, others []string) []string {
 }
 
 // isRetired reports whether a server has retired, and has not joined again.
-func (g serverSet) isRetired(id string) bool {
-	_, recorded := g.Retired[id]
-	return recorded && !slices.Contains(g.Servers, id)
+func (set serverSet) isRetired(id string) bool {
+	_, recorded := set.Retired[id]
+	return recorded && !slices.Contains(set.Servers, id)
 }
 
 // awaitsReadmission reports whether a server has retired so recently that NATS would refuse it.
-func (g serverSet) awaitsReadmission(id string) bool {
-	return g.isRetired(id) && time.Since(g.Retired[id]) < readmitDelay
+func (set serverSet) awaitsReadmission(id string) bool {
+	return set.isRetired(id) && time.Since(set.Retired[id]) < readmitDelay
 }
 
 // dueToRetire returns the new value of Retiring. It adds the departed servers, and drops the servers whose silos have returned
 // while they still vote. The result is empty if too few servers would remain.
-func (g serverSet) dueToRetire(staying, departed, voters, removed []string) []string {
+func (set serverSet) dueToRetire(staying, departed, voters, removed []string) []string {
 	returned := intersect(staying, voters)
-	due := intersect(g.Servers, slices.Concat(without(g.Retiring, returned), departed))
-	if len(without(g.Servers, slices.Concat(due, removed))) < minRemaining {
+	due := intersect(set.Servers, slices.Concat(without(set.Retiring, returned), departed))
+	if len(without(set.Servers, slices.Concat(due, removed))) < minRemaining {
 		return nil
 	}
 
@@ -79,46 +79,46 @@ func (g serverSet) dueToRetire(staying, departed, voters, removed []string) []st
 }
 
 // withRetired returns the set after the servers in Retiring have lost their votes.
-func (g serverSet) withRetired(members map[string]string) serverSet {
+func (set serverSet) withRetired(members map[string]string) serverSet {
 	retired := map[string]time.Time{}
-	maps.Copy(retired, g.Retired)
-	maps.DeleteFunc(retired, func(id string, _ time.Time) bool { return members[id] == "" || !g.isRetired(id) })
-	for _, id := range g.Retiring {
+	maps.Copy(retired, set.Retired)
+	maps.DeleteFunc(retired, func(id string, _ time.Time) bool { return members[id] == "" || !set.isRetired(id) })
+	for _, id := range set.Retiring {
 		retired[id] = time.Now().UTC()
 	}
 
-	if slices.Contains(g.Retiring, g.Joining) {
-		g.Joining = ""
+	if slices.Contains(set.Retiring, set.Joining) {
+		set.Joining = ""
 	}
-	g.Servers = without(g.Servers, g.Retiring)
-	g.Retiring = nil
-	g.Retired = retired
+	set.Servers = without(set.Servers, set.Retiring)
+	set.Retiring = nil
+	set.Retired = retired
 
-	return g
+	return set
 }
 
 // retire takes the next step in retiring servers. Only the leader's silo calls it. changed reports that the set or the leader
 // has changed, so the caller's information is out of date.
-func (s *supervisor) retire(g serverSet, replace func(serverSet) error, members map[string]string, removed []string, l layout) (changed bool, err error) {
+func (s *supervisor) retire(set serverSet, replace func(serverSet) error, members map[string]string, removed []string, l layout) (changed bool, err error) {
 	staying, departed := s.silos()
 	if len(staying) == 0 {
 		return false, nil
 	}
 
-	if due := g.dueToRetire(staying, departed, l.voters.all, removed); !slices.Equal(due, g.Retiring) {
-		g.Retiring = due
-		return true, replace(g)
+	if due := set.dueToRetire(staying, departed, l.voters.all, removed); !slices.Equal(due, set.Retiring) {
+		set.Retiring = due
+		return true, replace(set)
 	}
-	if len(g.Retiring) == 0 {
+	if len(set.Retiring) == 0 {
 		return false, nil
 	}
 
-	remaining := without(g.Servers, slices.Concat(g.Retiring, removed))
+	remaining := without(set.Servers, slices.Concat(set.Retiring, removed))
 	ready := intersect(remaining, l.voters.ready)
 	if 2*len(ready) <= len(remaining) {
 		return false, fmt.Errorf("the servers of departing silos keep their votes, because only %d of the %d others answer", len(ready), len(remaining))
 	}
-	if slices.Contains(g.Retiring, s.site.Store) {
+	if slices.Contains(set.Retiring, s.site.Store) {
 		return true, s.transferLeadership(ready[0])
 	}
 
@@ -130,7 +130,7 @@ func (s *supervisor) retire(g serverSet, replace func(serverSet) error, members 
 		return false, err
 	}
 
-	return true, replace(g.withRetired(members))
+	return true, replace(set.withRetired(members))
 }
 
 // isCompleteOn reports whether the given servers can continue a stream by themselves. They must have a majority of its replicas,
@@ -192,26 +192,26 @@ func (s *supervisor) transferLeadership(id string) error {
 	return nil
 }
 
-// hasLeavingServer reports whether a server of the set is still running although its silo does not stay.
-func (s *supervisor) hasLeavingServer(g serverSet) bool {
+// hasStoppingServer reports whether a server of the set is still running although its silo is leaving the cluster or is down.
+func (s *supervisor) hasStoppingServer(set serverSet) bool {
 	staying, _ := s.silos()
 	reached := reachableFrom(s.local.Server)
 
-	return len(staying) > 0 && slices.ContainsFunc(without(g.Servers, staying), func(id string) bool { return reached[id] })
+	return len(staying) > 0 && slices.ContainsFunc(without(set.Servers, staying), func(id string) bool { return reached[id] })
 }
 
-// followRetirement adapts this silo's server to its own retirement, and reports whether step may continue. A silo that is
+// applyOwnRetirement adapts this silo's server to its own retirement, and reports whether step may continue. A silo that is
 // stopping does not restart its server: the running one still forwards requests. Any other silo discards what its retired server
 // has stored, so that it joins again without data.
-func (s *supervisor) followRetirement(g serverSet) (proceed bool) {
-	retired := g.isRetired(s.site.Store)
+func (s *supervisor) applyOwnRetirement(set serverSet) (proceed bool) {
+	retired := set.isRetired(s.site.Store)
 	if s.stopping.Load() && s.local != nil {
-		return !retired && (!slices.Contains(g.Retiring, s.site.Store) || s.local.JetStreamIsLeader())
+		return !retired && (!slices.Contains(set.Retiring, s.site.Store) || s.local.JetStreamIsLeader())
 	}
 
 	if retired && (s.local == nil || !s.local.standby) {
 		s.stop()
-		s.removeOldEpochs(g.Epoch)
+		s.removeOldEpochs(set.Epoch)
 	}
 
 	return true
@@ -220,11 +220,11 @@ func (s *supervisor) followRetirement(g serverSet) (proceed bool) {
 // Needs is for silos, which call it before they automatically remove the store id of an unresponsive silo from the cluster. It
 // returns an error while the server of that store has not finished retiring, because it may have the only replicas of streams.
 func (s *supervisor) Needs(store string) error {
-	g, _, err := s.readSet()
+	set, _, err := s.readSet()
 	if err != nil {
 		return fmt.Errorf("read the list of servers: %w", err)
 	}
-	if slices.Contains(g.Retiring, store) {
+	if slices.Contains(set.Retiring, store) {
 		return errors.New("its server of streams has not handed its events over")
 	}
 

@@ -85,20 +85,20 @@ func (s *supervisor) knowsMembers() bool {
 
 // redial makes a standby's server dial the servers that have joined or changed their address since it started. Those servers do
 // not dial standbys.
-func (s *supervisor) redial(g serverSet) {
-	if routes := s.routes(g.Servers); slices.ContainsFunc(routes, s.local.lacksRoute) {
-		s.reroute(g, routes)
+func (s *supervisor) redial(set serverSet) {
+	if routes := s.routes(set.Servers); slices.ContainsFunc(routes, s.local.lacksRoute) {
+		s.reroute(set, routes)
 	}
 }
 
 // reroute makes this silo's server dial different routes. The server keeps running, so nobody waits for an election.
-func (s *supervisor) reroute(g serverSet, routes []*url.URL) {
+func (s *supervisor) reroute(set serverSet, routes []*url.URL) {
 	s.local.routes = routes
-	if len(g.Servers) == 1 {
+	if len(set.Servers) == 1 {
 		return
 	}
 
-	o, err := s.clusterOptions(s.dirOf(g.Epoch), g)
+	o, err := s.clusterOptions(s.dirOf(set.Epoch), set)
 	if err == nil {
 		s.allowLocalClients(o)
 		o.Routes = slices.Clone(routes)

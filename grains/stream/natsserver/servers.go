@@ -67,34 +67,34 @@ const (
 	joinTimeout = 30 * time.Second
 )
 
-// next returns the set that is needed before the silo self can serve, and whether that differs from g. removed lists the servers
+// next returns the serverSet that is needed before the silo self can serve, and whether that differs from set. removed lists the servers
 // whose silos were removed. A standby does not join. Nor does any server join a set of which half was removed, because only a
 // leader can admit it.
-func (g serverSet) next(self string, members map[string]string, removed []string, standby bool) (serverSet, bool) {
+func (set serverSet) next(self string, members map[string]string, removed []string, standby bool) (serverSet, bool) {
 	memberIDs := slices.Sorted(maps.Keys(members))
-	staying := len(slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return members[id] == "" }))
-	updated := g
+	stillMembers := len(slices.DeleteFunc(slices.Clone(set.Servers), func(id string) bool { return members[id] == "" }))
+	updated := set
 	switch {
-	case len(removed) == len(g.Servers): // a new cluster, or one that was restored from a backup
-		updated = serverSet{Epoch: g.Epoch + 1, Servers: memberIDs, Moved: g.Moved}
-	case staying == 0: // there is nobody to join
-		return g, false
-	case slices.Contains(removed, g.From): // the events that it had are lost with it
+	case len(removed) == len(set.Servers): // a new cluster, or one that was restored from a backup
+		updated = serverSet{Epoch: set.Epoch + 1, Servers: memberIDs, Moved: set.Moved}
+	case stillMembers == 0: // there is nobody to join
+		return set, false
+	case slices.Contains(removed, set.From): // the events that it had are lost with it
 		updated.From = ""
 	// Nothing else changes while events move.
-	case g.From != "":
-		return g, false
+	case set.From != "":
+		return set, false
 	// A single server becomes a NATS cluster of all members, in a new epoch.
-	case len(g.Servers) == 1 && len(memberIDs) > 1:
-		updated.Epoch = g.Epoch + 1
+	case len(set.Servers) == 1 && len(memberIDs) > 1:
+		updated.Epoch = set.Epoch + 1
 		updated.Servers = memberIDs
-		updated.From = g.Servers[0]
+		updated.From = set.Servers[0]
 		// This silo joins, if no other change is in progress and a majority of the set remains.
-	case !slices.Contains(g.Servers, self) && !standby && g.Joining == "" && g.Leaving == "" && 2*staying > len(g.Servers):
-		updated.Servers = append(slices.Clone(g.Servers), self)
+	case !slices.Contains(set.Servers, self) && !standby && set.Joining == "" && set.Leaving == "" && 2*stillMembers > len(set.Servers):
+		updated.Servers = append(slices.Clone(set.Servers), self)
 		updated.Joining = self
 	default:
-		return g, false
+		return set, false
 	}
 
 	return updated, true
@@ -116,22 +116,22 @@ func (s *supervisor) removedServers(servers []string, members map[string]string)
 }
 
 // readSet reads the server set from the ledger. replace writes a new set, and fails if another silo has written since.
-func (s *supervisor) readSet() (g serverSet, replace func(serverSet) error, err error) {
+func (s *supervisor) readSet() (set serverSet, replace func(serverSet) error, err error) {
 	return s.readSetContext(s.ctx)
 }
 
 // readSetContext is readSet for a caller whose context may end before the supervisor does.
-func (s *supervisor) readSetContext(parent context.Context) (g serverSet, replace func(serverSet) error, err error) {
+func (s *supervisor) readSetContext(parent context.Context) (set serverSet, replace func(serverSet) error, err error) {
 	ctx, cancel := context.WithTimeout(parent, 5*time.Second)
 	defer cancel()
 
 	b, write, err := s.site.Notes.Open(ctx, serverSetID)
 	if err == nil && b != nil {
-		err = json.Unmarshal(b, &g)
+		err = json.Unmarshal(b, &set)
 	}
 
-	return g, func(g serverSet) error {
-		b, err := json.Marshal(g)
+	return set, func(set serverSet) error {
+		b, err := json.Marshal(set)
 		if err != nil {
 			return err
 		}
@@ -154,14 +154,14 @@ type localServer struct {
 	quorum          int        // the quorum that it set
 	lastEnableVote  time.Time  // when enableNewServerVote last sent its request
 	cluster         server.ClusterOpts
-	companion       *server.Server // see startCompanion
+	helperServer    *server.Server // see startHelperServer
 	lastCheck       time.Time
 	joiningSince    time.Time // since when this server, as the leader, has waited for a joining server
 	excessSince     time.Time // since when a zone has had too many servers
 	stopTracking    func()    // see trackFiles; nil for a standby
 	standby         bool      // whether the server stores nothing, and only forwards requests
 
-	watcher      *nats.Conn // the subscription that counts elections; see supervisor.watch
+	watcher      *nats.Conn // the subscription that counts elections; see supervisor.watchElections
 	elections    atomic.Int64
 	lastTransfer map[string]time.Time // when the leadership of each stream was last transferred
 	laggingSince map[string]time.Time // since when each stream has had a replica that is not ready
@@ -249,82 +249,82 @@ func (s *supervisor) run() {
 // step brings this silo's server one step closer to its desired state, and the whole set too if this server is the leader.
 // settled reports that nothing is left to do.
 func (s *supervisor) step(members map[string]string) (settled bool, err error) {
-	g, replace, err := s.readSet()
+	set, replace, err := s.readSet()
 	if err != nil {
 		return false, fmt.Errorf("read the list of servers: %w", err)
 	}
 
-	removed := s.removedServers(g.Servers, members)
+	removed := s.removedServers(set.Servers, members)
 
 	// In two cases no member has the events of the set, and serverSet.next must bootstrap a new set. Either the set comes from a
 	// backup, and names the silos of the original cluster. Or this silo was joining, has received nothing yet, and all the others
 	// were removed.
-	restored := s.site.Restoring && s.events == nil && !slices.Contains(g.Servers, s.site.Store)
-	if restored || g.Joining == s.site.Store && len(removed) == len(g.Servers)-1 && s.hasNoStreams(g) {
-		removed = g.Servers
+	restored := s.site.Restoring && s.events == nil && !slices.Contains(set.Servers, s.site.Store)
+	if restored || set.Joining == s.site.Store && len(removed) == len(set.Servers)-1 && s.hasNoStreams(set) {
+		removed = set.Servers
 	}
 
-	if !s.followRetirement(g) {
+	if !s.applyOwnRetirement(set) {
 		return false, nil
 	}
 
 	zones, _ := s.zones(members)
-	standby := g.isStandby(s.site.Store, zones)
+	standby := set.isStandby(s.site.Store, zones)
 	maybeStandby := zones[s.site.Store] != "" && !s.knowsMembers() // it may not know the others' zones yet, and be a standby
-	if next, differs := g.next(s.site.Store, members, removed, standby || maybeStandby); differs {
+	if next, differs := set.next(s.site.Store, members, removed, standby || maybeStandby); differs {
 		if err := replace(next); err != nil {
 			return false, err
 		}
 
 		// The events are lost with all servers, or with the one that they were moving from, and no backup replaces them.
-		if len(removed) > 0 && s.archive == nil && (len(removed) == len(g.Servers) || slices.Contains(removed, g.From)) {
+		if len(removed) > 0 && s.archive == nil && (len(removed) == len(set.Servers) || slices.Contains(removed, set.From)) {
 			s.reportDataLoss(removed)
 		}
 
 		return false, nil
 	}
 
-	if !standby && !slices.Contains(g.Servers, s.site.Store) {
+	if !standby && !slices.Contains(set.Servers, s.site.Store) {
 		s.setReason("this silo's server joins the others when a change among them is done")
 		return false, nil
 	}
 
-	s.servers.Store(&g.Servers)
+	s.servers.Store(&set.Servers)
 
 	// Restart the server for a new epoch, when it becomes or ceases to be a standby, or if its JetStream does not fit that role.
 	// NATS turns JetStream off in a server that was a standby, if it finds its own removal in the meta group's Raft log.
-	if s.local != nil && (s.local.Epoch != g.Epoch || s.local.standby != standby || len(g.Servers) > 1 && s.local.JetStreamEnabled() == standby) {
+	if s.local != nil && (s.local.Epoch != set.Epoch || s.local.standby != standby || len(set.Servers) > 1 && s.local.JetStreamEnabled() == standby) {
 		s.stop()
 	}
 	if s.local != nil && standby {
-		s.redial(g)
+		s.redial(set)
 	}
 
 	if s.local == nil {
-		if err := s.start(g); err != nil {
+		if err := s.start(set); err != nil {
 			return false, err
 		}
 	}
 
-	s.local.serverSet = g
-	if len(g.Servers) > 1 && !s.hasLeader() {
+	s.local.serverSet = set
+	if len(set.Servers) > 1 && !s.hasLeader() {
 		s.setReason("the servers of %d silos have no leader yet. If this lasts, start those that are down, or remove those that are gone permanently",
-			len(g.Servers))
-		return false, s.seekLeader(g, replace, removed)
+			len(set.Servers))
+		return false, s.seekLeader(set, replace, removed)
 	}
 
 	s.local.leaderlessSince = time.Time{}
-	if g.From == s.site.Store {
-		if err := s.move(g); err != nil {
-			return false, fmt.Errorf("move the events to the servers of %d silos: %w", len(g.Servers), err)
+	if set.From == s.site.Store {
+		if err := s.move(set); err != nil {
+			return false, fmt.Errorf("move the events to the servers of %d silos: %w", len(set.Servers), err)
 		}
-		g.From, g.Moved = "", g.Epoch-1
-		return false, replace(g)
+		set.From, set.Moved = "", set.Epoch-1
+		return false, replace(set)
 	}
 
-	if g.From != "" {
+	if set.From != "" {
 		s.setReason("events move from the silo at %s to the servers of %d silos. If that silo is down, start it again: only it has them",
-			members[g.From], len(g.Servers))
+			members[set.From], len(set.Servers))
 		return false, nil
 	}
 
@@ -333,64 +333,64 @@ func (s *supervisor) step(members map[string]string) (settled bool, err error) {
 	}
 
 	// A standby that has no vote any more needs no directory, not even that of the current epoch.
-	if standby && g.Leaving != s.site.Store {
-		s.removeOldEpochs(g.Epoch)
+	if standby && set.Leaving != s.site.Store {
+		s.removeOldEpochs(set.Epoch)
 	} else {
-		s.removeOldEpochs(g.Moved)
+		s.removeOldEpochs(set.Moved)
 	}
 
 	s.setReason("")
-	if len(g.Servers) == 1 {
+	if len(set.Servers) == 1 {
 		return true, nil
 	}
 	if !s.local.JetStreamIsLeader() {
-		return g.isSettled(members, zones), nil
+		return set.isSettled(members, zones), nil
 	}
 
-	return s.maintain(g, replace, members, removed)
+	return s.maintain(set, replace, members, removed)
 }
 
 // seekLeader does what this silo can to help while the servers have no leader. It withdraws a new server that was never admitted,
 // restarts a server whose routes are stale, lowers the quorum if half of the voters were removed, cancels its own change into a
 // standby, or has the vote of a new server counted.
-func (s *supervisor) seekLeader(g serverSet, replace func(serverSet) error, removed []string) error {
+func (s *supervisor) seekLeader(set serverSet, replace func(serverSet) error, removed []string) error {
 	if s.local.leaderlessSince.IsZero() {
 		s.local.leaderlessSince = time.Now()
 	}
 
-	self, waited, voters := s.site.Store, time.Since(s.local.leaderlessSince), len(g.Servers)
-	if g.Leaving != "" {
+	self, waited, voters := s.site.Store, time.Since(s.local.leaderlessSince), len(set.Servers)
+	if set.Leaving != "" {
 		voters++
 	}
 
-	remaining := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(removed, id) })
+	remaining := slices.DeleteFunc(slices.Clone(set.Servers), func(id string) bool { return slices.Contains(removed, id) })
 
 	// If the remaining servers are not a majority, they can never elect a leader by themselves.
 	quorumLost := len(removed) > 0 && 2*len(remaining) <= voters
 
 	// The vote of a new server is needed if it has raised the majority, or if a majority needs all remaining servers.
-	needsNew := g.Joining != "" && voters%2 == 0 || len(removed) > 0 && len(remaining) == voters/2+1
+	needsNewVote := set.Joining != "" && voters%2 == 0 || len(removed) > 0 && len(remaining) == voters/2+1
 
 	// Servers add themselves at the end of the list.
 	newest := len(remaining) > 1 && remaining[len(remaining)-1] == self
 	switch {
 	// This server came last and has no data, and half of the others or more were removed.
-	case newest && 2*len(removed) >= len(g.Servers)-1 && (g.Joining == self || waited > joinTimeout) && s.hasNoStreams(g):
+	case newest && 2*len(removed) >= len(set.Servers)-1 && (set.Joining == self || waited > joinTimeout) && s.hasNoStreams(set):
 		// NATS may never have admitted this server, so the others wait for its vote in vain. It joins again when they have a
 		// leader.
 		s.stop()
-		g.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return id == self })
-		g.Joining = ""
-		return replace(g)
-	case !s.local.standby && slices.ContainsFunc(s.routes(g.Servers), s.local.lacksRoute): // silos have new addresses since it started
+		set.Servers = slices.DeleteFunc(slices.Clone(set.Servers), func(id string) bool { return id == self })
+		set.Joining = ""
+		return replace(set)
+	case !s.local.standby && slices.ContainsFunc(s.routes(set.Servers), s.local.lacksRoute): // silos have new addresses since it started
 		s.stop()
 	case quorumLost && !s.local.standby:
 		return s.lowerQuorum(len(remaining))
-	case !quorumLost && g.Leaving == self && waited > gracePeriod: // the others may need its vote
-		g.Servers = append(slices.Clone(g.Servers), self)
-		g.Leaving = ""
-		return replace(g)
-	case needsNew && !s.local.standby && waited > gracePeriod:
+	case !quorumLost && set.Leaving == self && waited > gracePeriod: // the others may need its vote
+		set.Servers = append(slices.Clone(set.Servers), self)
+		set.Leaving = ""
+		return replace(set)
+	case needsNewVote && !s.local.standby && waited > gracePeriod:
 		return s.enableNewServerVote(voters/2 + 1)
 	}
 
@@ -398,8 +398,8 @@ func (s *supervisor) seekLeader(g serverSet, replace func(serverSet) error, remo
 }
 
 // hasNoStreams reports whether this silo's server has received no stream from the others.
-func (s *supervisor) hasNoStreams(g serverSet) bool {
-	entries, err := os.ReadDir(filepath.Join(s.dirOf(g.Epoch), server.JetStreamStoreDir, server.DEFAULT_GLOBAL_ACCOUNT, "streams"))
+func (s *supervisor) hasNoStreams(set serverSet) bool {
+	entries, err := os.ReadDir(filepath.Join(s.dirOf(set.Epoch), server.JetStreamStoreDir, server.DEFAULT_GLOBAL_ACCOUNT, "streams"))
 	return len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist))
 }
 
@@ -438,14 +438,14 @@ func (s *supervisor) removeOldEpochs(upTo int) {
 }
 
 // start starts this silo's server.
-func (s *supervisor) start(g serverSet) (err error) {
-	o := s.standaloneOptions(s.dirOf(g.Epoch))
+func (s *supervisor) start(set serverSet) (err error) {
+	o := s.standaloneOptions(s.dirOf(set.Epoch))
 	if err := s.load(o.StoreDir); err != nil {
 		return err
 	}
 
-	if len(g.Servers) > 1 {
-		o, err = s.clusterOptions(o.StoreDir, g)
+	if len(set.Servers) > 1 {
+		o, err = s.clusterOptions(o.StoreDir, set)
 		if err != nil {
 			return err
 		}
@@ -463,9 +463,9 @@ func (s *supervisor) start(g serverSet) (err error) {
 		return err
 	}
 
-	s.local = &localServer{Server: srv, serverSet: g, routes: routes, cluster: cluster, standby: !o.JetStream, lastTransfer: map[string]time.Time{}}
+	s.local = &localServer{Server: srv, serverSet: set, routes: routes, cluster: cluster, standby: !o.JetStream, lastTransfer: map[string]time.Time{}}
 	if !s.local.standby {
-		s.local.stopTracking = s.trackFiles(s.dirOf(g.Epoch))
+		s.local.stopTracking = s.trackFiles(s.dirOf(set.Epoch))
 	}
 
 	return nil
@@ -533,9 +533,9 @@ func (s *supervisor) stop() {
 		s.local.stopTracking()
 	}
 
-	if s.local.companion != nil {
-		s.local.companion.Shutdown()
-		s.local.companion.WaitForShutdown()
+	if s.local.helperServer != nil {
+		s.local.helperServer.Shutdown()
+		s.local.helperServer.WaitForShutdown()
 	}
 
 	s.local = nil

@@ -147,7 +147,7 @@ func (b *bucket) open(ctx context.Context, s *supervisor) (state.Fencer, error) 
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: s.initialReplicas(), LimitMarkerTTL: markerTTL})
 	} else if err == nil {
-		s.limitMarkers(ctx, js)
+		s.setMarkerTTL(ctx, js)
 	}
 
 	if err != nil {
@@ -165,9 +165,9 @@ func (b *bucket) open(ctx context.Context, s *supervisor) (state.Fencer, error) 
 	return provider, nil
 }
 
-// limitMarkers sets markerTTL on a bucket that an earlier release has created. An update replaces all settings, so limitMarkers
-// skips a bucket whose number of replicas is about to change. The bucket works without the limit, and the next start tries again.
-func (s *supervisor) limitMarkers(ctx context.Context, js jetstream.JetStream) {
+// setMarkerTTL sets markerTTL on a bucket that an earlier release has created. An update replaces all settings, so setMarkerTTL
+// skips a bucket whose number of replicas is about to change. The bucket works without the TTL, and the next start tries again.
+func (s *supervisor) setMarkerTTL(ctx context.Context, js jetstream.JetStream) {
 	bucket, err := js.Stream(ctx, bucketStream)
 	if err == nil {
 		config := bucket.CachedInfo().Config

@@ -35,7 +35,8 @@ func tagOf(id string) string { return "silo:" + strings.ToLower(id) }
 // zones maps the store ids of silos to their zones. A silo that is not in the map counts as a zone of its own.
 type zones map[string]string
 
-// zones returns the zones of the members that have not departed, and the preferred zone for leaders.
+// zones returns the zones of the members, and the preferred zone for leaders. It leaves out departed silos: those that shut down
+// gracefully, and have been down for longer than a restart takes.
 func (s *supervisor) zones(members map[string]string) (byStore zones, leaderZone string) {
 	if s.site.Zones == nil {
 		return nil, ""
@@ -72,37 +73,37 @@ func (z zones) dominant() (zone string, limit int) {
 
 // isStandby reports whether a silo stays out of the server set: it is currently leaving the set, it has just retired, or its zone
 // is the dominant one (zones.dominant) and has as many servers as it may.
-func (g serverSet) isStandby(id string, z zones) bool {
-	if g.awaitsReadmission(id) {
+func (set serverSet) isStandby(id string, z zones) bool {
+	if set.awaitsReadmission(id) {
 		return true
 	}
 
 	zone, limit := z.dominant()
-	return !slices.Contains(g.Servers, id) && (id == g.Leaving || zone != "" && z[id] == zone && len(z.in(zone, g.Servers)) >= limit)
+	return !slices.Contains(set.Servers, id) && (id == set.Leaving || zone != "" && z[id] == zone && len(z.in(zone, set.Servers)) >= limit)
 }
 
 // excessServer returns a server that has to become a standby, or "". It returns "" while some silos have no zone yet, because
 // NATS would not readmit the server for five minutes.
-func (g serverSet) excessServer(members map[string]string, z zones) string {
+func (set serverSet) excessServer(members map[string]string, z zones) string {
 	zone, limit := z.dominant()
-	if inZone := z.in(zone, g.Servers); len(inZone) > limit && len(z) == len(members) {
+	if inZone := z.in(zone, set.Servers); len(inZone) > limit && len(z) == len(members) {
 		return inZone[len(inZone)-1]
 	}
 	return ""
 }
 
 // isSettled reports whether no server has to join or leave.
-func (g serverSet) isSettled(members map[string]string, z zones) bool {
+func (set serverSet) isSettled(members map[string]string, z zones) bool {
 	standbys := 0
 	for id := range members {
-		if g.isStandby(id, z) || g.isRetired(id) { // a retired server notices by itself when it may join
+		if set.isStandby(id, z) || set.isRetired(id) { // a retired server notices by itself when it may join
 			standbys++
-		} else if !slices.Contains(g.Servers, id) {
+		} else if !slices.Contains(set.Servers, id) {
 			return false
 		}
 	}
 
-	return len(g.Servers)+standbys == len(members) && g.Joining == "" && g.Leaving == "" && len(g.Retiring) == 0 && g.excessServer(members, z) == ""
+	return len(set.Servers)+standbys == len(members) && set.Joining == "" && set.Leaving == "" && len(set.Retiring) == 0 && set.excessServer(members, z) == ""
 }
 
 // peers describes the servers of one Raft group: those that have one stream, or the voters of the meta group.
@@ -174,7 +175,7 @@ type layout struct {
 	allListed bool // whether streams has every stream
 }
 
-func (s *supervisor) layout(g serverSet, members map[string]string, z zones, streams []*server.StreamInfo, allListed bool) (layout, error) {
+func (s *supervisor) layout(set serverSet, members map[string]string, z zones, streams []*server.StreamInfo, allListed bool) (layout, error) {
 	info, err := s.local.Jsz(&server.JSzOptions{})
 	if err != nil {
 		return layout{}, err
@@ -183,8 +184,8 @@ func (s *supervisor) layout(g serverSet, members map[string]string, z zones, str
 		return layout{}, errors.New("the server does not know its group yet")
 	}
 
-	l := layout{zones: z, servers: g.Servers, voters: peersOf(s.site.Store, info.Meta.Replicas), allListed: allListed}
-	if excess := g.excessServer(members, z); excess == "" {
+	l := layout{zones: z, servers: set.Servers, voters: peersOf(s.site.Store, info.Meta.Replicas), allListed: allListed}
+	if excess := set.excessServer(members, z); excess == "" {
 		s.local.excessSince = time.Time{}
 	} else {
 		s.local.excessSince = cmp.Or(s.local.excessSince, time.Now())
@@ -296,9 +297,9 @@ func (l layout) zoneRisks() (risks []wire.Trouble) {
 	return risks
 }
 
-// watch subscribes to the leader elections of streams, and counts them. Each new stream has an election, so run notices new
+// watchElections subscribes to the leader elections of streams, and counts them. Each new stream has an election, so run notices new
 // streams by that count.
-func (s *supervisor) watch() error {
+func (s *supervisor) watchElections() error {
 	local := s.local
 	if local.watcher != nil && !local.watcher.IsClosed() {
 		return nil
