@@ -27,8 +27,8 @@
 //   - The code generator, grainc, refuses a change of a store's name or key type. To retire a store, write the directive
 //     //grain:dropped files NAME.
 //   - A dropped store keeps its files, also in backups. So leave silo.Config.Files set, because backups read the files from
-//     there. If the files are in a DataDir instead, the cluster remains limited to one silo. To erase one of them, a silo must
-//     declare at least one store.
+//     there. If the files are in a DataDir instead, the cluster remains limited to one silo. To erase a file of a dropped
+//     store, a silo must declare at least one store.
 package files
 
 // For maintainers: this package contains only handles. Each method finds the silo's seam.Host through the caller's wire.Engine,

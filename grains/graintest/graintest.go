@@ -64,7 +64,7 @@ type member struct {
 // timeout bounds every step, so that a cluster that hangs fails its test.
 const timeout = 30 * time.Second
 
-// maxLag is half of the time without messages after which a view considers its operator unreachable.
+// maxLag limits Config.Lag. It is half of the time without messages after which a view considers its operator unreachable.
 const maxLag = time.Second
 
 // Start starts a cluster with the given number of silos, which all host kinds. The test fails if the cluster does not start.
@@ -127,7 +127,7 @@ func StartWith(t testing.TB, config Config) *Cluster {
 func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Region, disks *disks) *Cluster {
 	t.Helper()
 
-	heapFloor()
+	heapBallast()
 	silos := max(config.Silos, 1)
 	kinds := asShared(config.Grains)
 	out := &logBuffer{t: t}

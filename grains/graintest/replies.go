@@ -17,7 +17,7 @@ const (
 // repliesTo is the prefix of the lines in faultInjector.history that report the fault LostReplies.
 const repliesTo = "replies to"
 
-// clientAddr is the name that the network gives to its first node without an address.
+// clientAddr is the address of the cluster's client: the name that the network gives to its first node without an address.
 const clientAddr = "memory-1"
 
 // loseReplies causes the fault [LostReplies] until stop is closed. It has its own random numbers, so the other faults of a seed

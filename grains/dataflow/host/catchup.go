@@ -168,7 +168,7 @@ func (s *scheduler) needsCatchUp(j *job, subject catchUpSubject) bool {
 }
 
 // access calls do with the context for one read or write of a subject.
-func (t *turn) access(ctx context.Context, subject catchUpSubject, do func(context.Context) error) error {
+func (t *runEngine) access(ctx context.Context, subject catchUpSubject, do func(context.Context) error) error {
 	s := t.scheduler
 	j := t.job
 	process := &wire.ProcessAccess{Kind: j.grant.Kind, Slot: j.grant.Slot, Token: j.grant.Token}
@@ -227,7 +227,7 @@ var errMoved = errors.New("the process has moved to another silo")
 
 // waitInterruptibly calls read, which may wait for other silos. If the slot is sealed during that time, the run is cancelled
 // immediately, because the slot's grains would otherwise have to wait for it too.
-func (t *turn) waitInterruptibly(read func() error) error {
+func (t *runEngine) waitInterruptibly(read func() error) error {
 	s := t.scheduler
 	j := t.job
 
@@ -251,12 +251,12 @@ func (t *turn) waitInterruptibly(read func() error) error {
 }
 
 // read reads a variable that this silo follows. The result includes the change that triggered the run.
-func (t *turn) read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+func (t *runEngine) read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 	return t.access(ctx, catchUpSubject{variable: variable}, func(ctx context.Context) error { return t.engine.Read(ctx, variable, use) })
 }
 
 // write changes a variable under the job's grant.
-func (t *turn) write(ctx context.Context, variable wire.ID, op []byte) error {
+func (t *runEngine) write(ctx context.Context, variable wire.ID, op []byte) error {
 	return t.access(ctx, catchUpSubject{variable: variable, write: true}, func(ctx context.Context) error { return t.engine.Mutate(ctx, variable, op) })
 }
 
@@ -264,19 +264,19 @@ func (t *turn) write(ctx context.Context, variable wire.ID, op []byte) error {
 // of the job.
 type recordEngine struct {
 	engine
-	turn *turn
+	run *runEngine
 }
 
-func (t *turn) records() wire.Engine { return recordEngine{t.engine, t} }
+func (t *runEngine) records() wire.Engine { return recordEngine{t.engine, t} }
 
 // Read implements wire.Engine.
 func (r recordEngine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
-	return r.turn.read(ctx, variable, use)
+	return r.run.read(ctx, variable, use)
 }
 
 // Mutate implements wire.Engine.
 func (r recordEngine) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
-	return r.turn.write(ctx, variable, op)
+	return r.run.write(ctx, variable, op)
 }
 
 // MaxChange forwards to the wrapped engine, so that wire.MaxChangeOf finds its limit.

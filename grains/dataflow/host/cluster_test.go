@@ -85,7 +85,7 @@ var quick = timing{
 }
 
 // world is several hosts in one process: a network that loses, duplicates and delays notifications, and
-// variables that are everywhere.
+// variables that are replicated to all silos.
 type world struct {
 	kept  atomic.Pointer[view.Standing] // of the only silo, in place of one that follows from the newest view
 	t     *testing.T

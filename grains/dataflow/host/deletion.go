@@ -12,7 +12,7 @@ import (
 )
 
 // This file handles the deletion of a variable. The ingress removes the variable's elements from the views, and each process of
-// the variable's key is finalized: in a last run (turn.finalize) it removes the elements that it has assigned, and deletes its
+// the variable's key is finalized: in a last run (runEngine.finalize) it removes the elements that it has assigned, and deletes its
 // records. The record of its outputs is deleted last, which signals to all silos that the process has finished. After a crash,
 // that record still exists and contains the key, so the scheduler retries (finalizeIfDeleted). For a process with an action
 // (ProcessKind.Acts), a silo finds the other records of the process and repeats the deletion.
@@ -54,7 +54,7 @@ func (s *operatorInstance) dropKey(key string) (batch []byte) {
 }
 
 // RecordsOf returns the records that the processes of a variable's key delete when they are finalized: the IDs of variables, and
-// the IDs under which the durable states of actions are stored (see turn.owner).
+// the IDs under which the durable states of actions are stored (see runEngine.owner).
 func (h *Host) RecordsOf(id wire.ID) (variables, owners []wire.ID) {
 	for _, p := range h.scheduler.processesOf[id.Kind()] {
 		variables = append(variables, p.records(id.Key())...)
@@ -122,7 +122,7 @@ func (s *scheduler) dropFinalized(id wire.ID) {
 
 // finalize is the run of a job whose variable is deleted. It removes the elements that the job has assigned, clears the state of
 // its action, and deletes its records.
-func (t *turn) finalize(ctx context.Context) error {
+func (t *runEngine) finalize(ctx context.Context) error {
 	p := t.job.process
 	key := t.job.key
 	records := slices.DeleteFunc(p.records(key), t.scheduler.host.isDeleted)
@@ -138,7 +138,7 @@ func (t *turn) finalize(ctx context.Context) error {
 	}
 
 	if err == nil && p.kind.Acts {
-		// Clear the durable record of the action (turn_fenced.go), if there is one.
+		// Clear the durable record of the action (run_engine_fenced.go), if there is one.
 		_, err = t.Load(ctx)
 		if err == nil && t.version != "" {
 			err = t.Save(ctx, nil)
@@ -153,11 +153,11 @@ func (t *turn) finalize(ctx context.Context) error {
 }
 
 // IsDeleted reports whether a variable is deleted. Triggers and invariants call it.
-func (t *turn) IsDeleted(variable wire.ID) bool { return t.scheduler.host.isDeleted(variable) }
+func (t *runEngine) IsDeleted(variable wire.ID) bool { return t.scheduler.host.isDeleted(variable) }
 
 // forgetDeleted is called after a successful run. It removes the entries of deleted output variables from the job's record. It
 // also makes the other output variables dependencies of the job, so that the job runs again when one of them is deleted.
-func (t *turn) forgetDeleted(ctx context.Context) (err error) {
+func (t *runEngine) forgetDeleted(ctx context.Context) (err error) {
 	s := t.scheduler
 	j := t.job
 	if j.process.kind.Acts || j.process.kind.Stays || s.host.config.IsDeleted == nil {
@@ -207,7 +207,7 @@ func (t *turn) forgetDeleted(ctx context.Context) (err error) {
 
 // DeleteVariable implements wire.VariableDeleter.
 func (f fenced) DeleteVariable(ctx context.Context, variable wire.ID) error {
-	if err := f.turn.checkGrant(); err != nil {
+	if err := f.run.checkGrant(); err != nil {
 		return err
 	}
 	return wire.DeleteVariable(ctx, f.engine, variable)

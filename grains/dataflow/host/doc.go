@@ -18,25 +18,25 @@
 //   - An index (//grain:indexed) is a source with one element, a row, for each grain that has stored a certain state.
 //   - An ingress is the instance of a source. It turns the changes of variables, or of an index's states, into batches.
 //   - A novelty is the part of a delta that was new to this silo's replica. To join a delta is to merge it into a state.
-//   - To follow a variable or an output is to keep an up-to-date copy of it. A share (view.Share) is the subset of a family's
-//     variables that a silo follows for one purpose.
+//   - To follow a variable or an output is to keep an up-to-date copy of it. A view.Share is the subset of a family's variables
+//     that a silo follows for one purpose.
 //   - A batch is a list of encoded elements with weights, which are positive for added elements and negative for removed ones.
 //   - A frontier records which updates of each source an output contains.
 //   - A link is the subscriber's end of one subscription to an instance. It feeds a sink: an input (port) of another instance, or
 //     a copy of the output for readers.
-//   - The placed instance of a node is the one that the whole cluster uses. A local instance computes the same output from one
+//   - The primary instance of a node is the one that the whole cluster uses. A local instance computes the same output from one
 //     silo's own replicas.
-//   - A substitute is a placed instance that does not run on the owner of its slot, because the owner's build lacks its code.
+//   - A substitute is a primary instance that does not run on the owner of its slot, because the owner's build lacks its code.
 //   - The role of a request specifies whether it addresses a silo as the owner of the instance's slot, or as a substitute.
 //   - A relay is an instance that only forwards the output of another build's instance.
 //   - An output is partial if its source started while some variables were unreachable. Otherwise it is complete ("whole" in
 //     exported names).
-//   - A job is one key of a process. A run is one call of the process's function for a job, and a turn is the wire.Engine that
-//     the run uses. An action is the application's function that an invariant or a trigger calls.
+//   - A job is one key of a process. A run is one call of the process's function for a job, and a runEngine is the wire.Engine
+//     that the run uses. An action is the application's function that an invariant or a trigger calls.
 //   - A job catches up when it makes sure that it reads everything that it has read or written on other silos (catchup.go). A
 //     refresh does the same for the copy of a view (refresh.go).
 //   - The record of a job lists the elements that the job has assigned to sets (package record). An invariant or a trigger has a
-//     second kind of record, a durable state that tracks what its action has done (turn_fenced.go).
+//     second kind of record, a durable state that tracks what its action has done (run_engine_fenced.go).
 //   - A view.Standing lists the slots that this silo may currently serve. A grant is a slot with its fencing token, the number of
 //     the membership version that moved the slot. A slot is sealed before it moves, which means that no new run starts in it.
 //   - Package view and Config.Views are about the cluster membership, not about dataflow views. In tests, Views.Lull suspends
@@ -55,7 +55,7 @@
 //
 // While several builds run side by side, an instance is also identified by its code, and runs on the first silo that has this
 // code (placement.go). A silo follows instances of other builds on behalf of readers that cannot reach them directly
-// (foreign.go).
+// (other_build.go).
 //
 // # Subscriptions
 //
@@ -73,7 +73,7 @@
 // # Processes
 //
 // The scheduler runs processes for the keys that this silo owns, on a bounded number of workers (scheduler.go). It tracks what
-// each run has read (turn.go). A change of a variable immediately queues the jobs that depend on it. Changes of views are batched
+// each run has read (run_engine.go). A change of a variable immediately queues the jobs that depend on it. Changes of views are batched
 // into rounds, and a value that the runs of a round share is computed once per round (process.go).
 //
 // A job never reads older inputs than it has read before, and the silos that ran it previously can no longer write on its behalf.
@@ -91,7 +91,7 @@
 //
 // A job is idle, queued or running. It is removed once the silo has lost its key, although its last run may still be in progress.
 // job.deps holds the job's dependencies, and job.runDeps holds what the current run has read. job.outputs holds the entries of
-// its record, as the last run left them. turn.checkGrant is called before each side effect, and fails once the silo has lost its
+// its record, as the last run left them. runEngine.checkGrant is called before each side effect, and fails once the silo has lost its
 // lease or the job's grant.
 //
 // # State that several files use

@@ -8,31 +8,31 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps a copy up to date during a partition. A copy normally follows the placed instance of its node. While that
-// instance is unreachable, and if every silo holds the sources, the copy follows a local instance instead. The link to the placed
+// This file keeps a copy up to date during a partition. A copy normally follows the primary instance of its node. While that
+// instance is unreachable, and if every silo holds the sources, the copy follows a local instance instead. The link to the primary
 // instance stays open, but only its frontier is kept. The copy switches back at a moment when both frontiers have the same hash.
 // Both outputs are equal then, so readers see nothing twice and miss nothing.
 
 // fallback decides which of two links feeds a copy. outputCopy.switching guards it.
 type fallback struct {
-	copy           *outputCopy
-	placedLink     *link
-	localLink      *link       // the link to the local instance, or nil
-	hasLease       func() bool // reports whether this silo has a lease
-	placedFrontier frontiers   // the frontiers of the placed instance, while the local one feeds the copy
-	closeLocal     func()      // closes the link to the local instance; nil if there is no such link
+	copy            *outputCopy
+	primaryLink     *link
+	localLink       *link       // the link to the local instance, or nil
+	hasLease        func() bool // reports whether this silo has a lease
+	primaryFrontier frontiers   // the frontiers of the primary instance, while the local one feeds the copy
+	closeLocal      func()      // closes the link to the local instance; nil if there is no such link
 
-	placedFailure, localFailure *wire.OperatorError
+	primaryFailure, localFailure *wire.OperatorError
 }
 
-// fallbackSink is the sink of either the link to the local instance or the link to the placed instance.
+// fallbackSink is the sink of either the link to the local instance or the link to the primary instance.
 type fallbackSink struct {
 	*fallback
 	lifetime context.Context // ends when the sink's link is closed
 	local    bool
 }
 
-// feed keeps a copy up to date until ctx ends. It opens the link to the placed instance. If a fallback is possible, it also
+// feed keeps a copy up to date until ctx ends. It opens the link to the primary instance. If a fallback is possible, it also
 // starts a goroutine that calls updateLocalLink at each heartbeat.
 func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 	c.switching.Lock()
@@ -40,8 +40,8 @@ func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 
 	b := &fallback{copy: c, hasLease: f.hasLease}
 	c.links = b
-	b.placedLink = f.open(ctx, f.target(c.node), fallbackSink{b, ctx, false})
-	if b.placedLink == nil || !f.plan.everywhere[c.node] {
+	b.primaryLink = f.open(ctx, f.target(c.node), fallbackSink{b, ctx, false})
+	if b.primaryLink == nil || !f.plan.fullyReplicated[c.node] {
 		return
 	}
 
@@ -63,12 +63,12 @@ func (f *outputCopy) activeLink() *link {
 		return f.links.localLink
 	}
 
-	return f.links.placedLink
+	return f.links.primaryLink
 }
 
-// cutOff reports whether the placed instance is unreachable. A silo without a lease assumes so even if it runs that instance
+// cutOff reports whether the primary instance is unreachable. A silo without a lease assumes so even if it runs that instance
 // itself, because the majority may have started another instance, which lacks this silo's writes.
-func (b *fallback) cutOff() bool { return b.placedLink.reachability.cutOff.Load() || !b.hasLease() }
+func (b *fallback) cutOff() bool { return b.primaryLink.reachability.cutOff.Load() || !b.hasLease() }
 
 // updateLocalLink opens the link to the local instance if it is needed, and closes it otherwise.
 func (b *fallback) updateLocalLink(ctx context.Context, f *Follower) {
@@ -83,12 +83,12 @@ func (b *fallback) updateLocalLink(ctx context.Context, f *Follower) {
 	}
 }
 
-// switchBackIfEqual switches back to the placed instance and closes the local link, if the placed instance is reachable and its
+// switchBackIfEqual switches back to the primary instance and closes the local link, if the primary instance is reachable and its
 // output equals the copy.
 func (b *fallback) switchBackIfEqual() {
-	// adoptFrontiersIfEqual gives the copy the frontiers of the placed instance, if their hashes are equal. If the local link has not
+	// adoptFrontiersIfEqual gives the copy the frontiers of the primary instance, if their hashes are equal. If the local link has not
 	// fed the copy yet, there is nothing to compare.
-	if b.closeLocal == nil || b.cutOff() || b.copy.local && !b.copy.adoptFrontiersIfEqual(b.placedFrontier) {
+	if b.closeLocal == nil || b.cutOff() || b.copy.local && !b.copy.adoptFrontiersIfEqual(b.primaryFrontier) {
 		return
 	}
 
@@ -100,13 +100,13 @@ func (b *fallback) switchBackIfEqual() {
 	b.publishFailure()
 }
 
-// publishFailure passes the failure of the instance that feeds the copy to the copy's readers. While the placed instance feeds
+// publishFailure passes the failure of the instance that feeds the copy to the copy's readers. While the primary instance feeds
 // the copy, the readers also get a failure of the local instance.
 func (b *fallback) publishFailure() {
 	if b.copy.local {
 		b.copy.setUpstreamFailure(b.localFailure)
 	} else {
-		b.copy.setUpstreamFailure(cmp.Or(b.placedFailure, b.localFailure))
+		b.copy.setUpstreamFailure(cmp.Or(b.primaryFailure, b.localFailure))
 	}
 }
 
@@ -117,7 +117,7 @@ func (s fallbackSink) applyIfActive(next frontiers, apply func(switched bool) er
 	c.switching.Lock()
 	defer c.switching.Unlock()
 
-	// Nothing is applied if the link is closed, or if it is the placed link while the local link feeds the copy. The argument of
+	// Nothing is applied if the link is closed, or if it is the primary link while the local link feeds the copy. The argument of
 	// apply is true if the copy is switching to another instance.
 	s.switchBackIfEqual()
 	switch {
@@ -133,9 +133,9 @@ func (s fallbackSink) applyIfActive(next frontiers, apply func(switched bool) er
 		}
 	}
 
-	// While the local link feeds the copy, only the frontier of the placed instance is kept.
+	// While the local link feeds the copy, only the frontier of the primary instance is kept.
 	if !s.local && err == nil {
-		s.placedFrontier = next
+		s.primaryFrontier = next
 	}
 
 	s.switchBackIfEqual()
@@ -153,7 +153,7 @@ func (s fallbackSink) change(c *change) error {
 func (s fallbackSink) wantsSnapshot() bool { return false }
 
 func (s fallbackSink) failed(err error) {
-	if !s.local || err != nil { // only a success of the placed link may clear the copy's wire.BuildError
+	if !s.local || err != nil { // only a success of the primary link may clear the copy's wire.BuildError
 		s.copy.failed(err)
 	}
 }
@@ -168,7 +168,7 @@ func (s fallbackSink) setUpstreamFailure(failure *wire.OperatorError) {
 	case s.local:
 		s.localFailure = failure
 	default:
-		s.placedFailure = failure
+		s.primaryFailure = failure
 	}
 
 	s.publishFailure()

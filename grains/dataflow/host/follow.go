@@ -169,7 +169,7 @@ func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 	if port, ok := s.(portSink); ok {
 		l.mailbox = port.instance.mailbox
 	}
-	if f.plan.everywhere[parseInstanceID(t.name).node] && !l.isForeign() {
+	if f.plan.fullyReplicated[parseInstanceID(t.name).node] && !l.followsOtherBuild() {
 		f.tasks.Go(func() { l.probe(ctx) })
 	}
 
@@ -190,8 +190,8 @@ func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, erro
 	if len(node)+overhead > f.limit {
 		return nil, fmt.Errorf("view %.40s: %w: its name does not fit in a message of %d bytes", node, wire.ErrTooLarge, f.limit)
 	}
-	if build, foreign := wire.BuildOf(ctx); foreign {
-		return f.followForeign(ctx, target{node, build})
+	if build, isOtherBuild := wire.BuildOf(ctx); isOtherBuild {
+		return f.followOtherBuild(ctx, target{node, build})
 	}
 
 	kind, err := follow.KindOf(f.kinds, node)

@@ -35,8 +35,7 @@ type Variables interface {
 	Watch(match func(wire.ID) bool, f func(id wire.ID, novelty []byte)) (cancel func())
 	// Follow keeps all variables of the kind on this silo from now on.
 	Follow(kind string) error
-	// FollowShare keeps a share, a subset of a family's variables, on this silo. It replaces any earlier share with the same
-	// name.
+	// FollowShare keeps a subset of a family's variables on this silo. It replaces any earlier subset with the same name.
 	FollowShare(name string, s view.Share) error
 	// ReadCopy calls use with this silo's copy of a variable.
 	ReadCopy(id wire.ID, use func(wire.Object)) error
@@ -67,7 +66,8 @@ type Config struct {
 	Now       func() time.Duration
 	Kinds     map[string]wire.Kind
 	Variables Variables
-	// Stores returns the store IDs of the cluster's data directories. Only these silos can rejoin. If it is nil, any silo can.
+	// Stores returns the store IDs of the cluster's data directories. Only the silos with these IDs can rejoin. If it is nil,
+	// any silo can.
 	Stores func() []string
 	// HasData reports whether a dead member may have writes that no other member has. If it is nil, only members that this silo
 	// saw crash are assumed to have such writes.
@@ -501,8 +501,8 @@ func (h *Host) answer(ctx context.Context, sender subscriber, m *message) *messa
 		defer cancel()
 
 		if t := (target{m.Node, m.Build}); !h.serves(t, h.messenger.isSilo(sender.addr)) {
-			// A request without a role is from a release whose readers ask only the owner of the slot (foreign.go). Any other
-			// reader asks the next silo when it sees Lacks (placement.go).
+			// A request without a role is from a release whose readers ask only the owner of the slot (other_build.go). Any other
+			// reader asks the next silo if the answer has message.Lacks set (placement.go).
 			if id := parseInstanceID(t.name); m.Role == 0 && !id.local && id.name() == t.name {
 				return h.answerOlderRelease(ctx, sender, t, m)
 			}

@@ -319,27 +319,27 @@ func (s *operatorInstance) sourceFrontiers(number uint64) frontiers {
 // variableOrigin is the origin of a variable, a family, or one part of a split family. It reads this silo's replicas.
 type variableOrigin struct {
 	*operatorInstance
-	share *view.Share // nil means all keys
+	subset *view.Share // nil means all keys
 }
 
 func variableOriginOf(s *operatorInstance) variableOrigin {
 	if s.instanceID.part == 0 {
 		return variableOrigin{s, nil}
 	}
-	share := s.instanceID.share()
-	return variableOrigin{s, &share}
+	subset := s.instanceID.subset()
+	return variableOrigin{s, &subset}
 }
 
 func (r variableOrigin) has(id wire.ID) bool {
-	return id.Kind() == r.node.Source && (r.share == nil || r.share.Has(id))
+	return id.Kind() == r.node.Source && (r.subset == nil || r.subset.Has(id))
 }
 
 func (r variableOrigin) watch(q *changeQueue) (cancel func(), err error) {
 	variables, name := r.host.variables, strconv.FormatUint(r.out.incarnation, 16)
-	if r.share == nil {
+	if r.subset == nil {
 		err = variables.Follow(r.node.Source)
 	} else {
-		err = variables.FollowShare(name, *r.share)
+		err = variables.FollowShare(name, *r.subset)
 	}
 
 	if err != nil {
@@ -349,7 +349,7 @@ func (r variableOrigin) watch(q *changeQueue) (cancel func(), err error) {
 	stop := variables.Watch(r.has, q.putVariableChange)
 	return func() {
 		stop()
-		if r.share != nil {
+		if r.subset != nil {
 			_ = variables.FollowShare(name, view.Share{Kind: r.node.Source}) // cannot fail, because it has succeeded for this kind before
 		}
 	}, nil

@@ -47,33 +47,33 @@ func parseInstanceID(name string) instanceID {
 	return s
 }
 
-// share returns the subset of variables that a part of a source follows.
-func (s instanceID) share() view.Share {
+// subset returns the subset of variables that a part of a source follows.
+func (s instanceID) subset() view.Share {
 	return view.Share{Kind: s.node, By: s.node, Slots: view.SlotsWhere(func(slot int) bool { return slot%s.parts == s.part-1 })}
 }
 
 // plan is the execution plan: it describes which instances a graph has. It is immutable.
 type plan struct {
-	keyed      map[string]bool // whether a node could be split
-	parts      map[string]int  // the number of parts of each split node: a family, and the element-wise operators downstream of it
-	everywhere map[string]bool // every silo holds all sources of the node
-	paginated  []string        // paginated nodes, which run without a subscriber
+	keyed           map[string]bool // whether a node could be split
+	parts           map[string]int  // the number of parts of each split node: a family, and the element-wise operators downstream of it
+	fullyReplicated map[string]bool // every silo holds all sources of the node
+	paginated       []string        // paginated nodes, which run without a subscriber
 }
 
 func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
-	p := plan{keyed: map[string]bool{}, parts: map[string]int{}, everywhere: map[string]bool{}}
+	p := plan{keyed: map[string]bool{}, parts: map[string]int{}, fullyReplicated: map[string]bool{}}
 	if g == nil {
 		return p
 	}
 
 	for _, n := range g.Nodes() {
-		// Each node comes after its inputs. An operator is everywhere if all its inputs are, and the source of a variable is
-		// everywhere if the variable is replicated to all silos.
-		p.everywhere[n.Name] = !slices.ContainsFunc(n.Inputs, func(in string) bool { return !p.everywhere[in] })
+		// Each node comes after its inputs. An operator is fully replicated if all its inputs are, and the source of a
+		// variable is fully replicated if the variable is replicated to all silos.
+		p.fullyReplicated[n.Name] = !slices.ContainsFunc(n.Inputs, func(in string) bool { return !p.fullyReplicated[in] })
 		switch v := kinds[n.Source].Variable(); {
 		case v != nil:
 			p.keyed[n.Name] = v.Family
-			p.everywhere[n.Name] = v.Replicas == wire.Everywhere
+			p.fullyReplicated[n.Name] = v.Replicas == wire.Everywhere
 			if v.Parts > 1 {
 				p.parts[n.Name] = v.Parts
 			}
@@ -95,13 +95,13 @@ const maxSplit = 64
 func (p plan) has(name string, anySplit bool) bool {
 	s := parseInstanceID(name)
 	split := s.parts == p.parts[s.node] || anySplit && p.keyed[s.node] && s.parts <= maxSplit
-	return s.name() == name && (!s.local || p.everywhere[s.node]) && (s.part == 0 || split && s.part <= s.parts)
+	return s.name() == name && (!s.local || p.fullyReplicated[s.node]) && (s.part == 0 || split && s.part <= s.parts)
 }
 
-// mergesParts reports whether the instance at s only merges the parts of its split node, for readers.
+// mergesParts reports whether the instance s only merges the parts of its split node, for readers.
 func (p plan) mergesParts(s instanceID) bool { return !s.local && s.part == 0 && p.parts[s.node] > 0 }
 
-// inputInstances returns the instances from which the instance at s gets an input. A part reads the same part of its input, and a
+// inputInstances returns the instances from which the instance s gets an input. A part reads the same part of its input, and a
 // local instance reads the input's local instance. Any other instance reads all parts of a split input.
 func (p plan) inputInstances(s instanceID, input string) (inputIDs []instanceID) {
 	s.node = input

@@ -23,7 +23,7 @@ func (f *Follower) Lags() map[string]time.Duration {
 	lags := map[string]time.Duration{}
 	now := f.messenger.now().UnixNano()
 	for _, l := range f.openLinks() { // the links' locks are not taken, because they are held while an operator is busy
-		if l.isForeign() {
+		if l.followsOtherBuild() {
 			continue
 		}
 		node := parseInstanceID(l.node).node

@@ -164,7 +164,7 @@ func (l *link) run(ctx context.Context) {
 	failing := false
 	for ctx.Err() == nil {
 		err := l.sync(ctx)
-		// That silo's build lacks the instance, and the next attempt asks another silo (placement.go).
+		// The silo that was asked lacks the instance in its build, so the next attempt asks another silo (placement.go).
 		if errors.Is(err, errOtherBuild) {
 			continue
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file implements wire.Recorder on a turn. The job's record lists the elements that the process has put into sets, so that
+// This file implements wire.Recorder on a runEngine. The job's record lists the elements that the process has put into sets, so that
 // its next run, on any silo, writes only the difference. The record and a set are two variables, and a silo may crash between the
 // writes to them. So the record is an intent log. A set's Assign (package variable) reads it with Outputs, and then:
 //
@@ -33,7 +33,7 @@ func OutputsKind() wire.Kind { return record.Kind() }
 
 // Outputs implements wire.Recorder. It reads the record again, keeps all its entries in job.outputs, and returns the elements of
 // one variable.
-func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, uncertain map[string]struct{}, err error) {
+func (t *runEngine) Outputs(ctx context.Context, variable wire.ID) (written, uncertain map[string]struct{}, err error) {
 	entries, err := record.Read(ctx, t.records(), t.job.process.name, t.job.key)
 	if err != nil {
 		return nil, nil, err
@@ -49,7 +49,7 @@ func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, uncertai
 }
 
 // RecordOutputs implements wire.Recorder.
-func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.OutputChange) error {
+func (t *runEngine) RecordOutputs(ctx context.Context, variable wire.ID, c wire.OutputChange) error {
 	if err := t.checkGrant(); err != nil {
 		return fmt.Errorf("the record of what process %s writes to variable %s: %w", t.job.process.name, variable, err)
 	}
@@ -89,14 +89,14 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 
 	var added, removed []string
 	for e := range t.job.outputs {
-		if m, output, ok := record.Parse(e); ok && strings.Contains(tagsToRemove[output], m) {
+		if tag, output, ok := record.Parse(e); ok && strings.Contains(tagsToRemove[output], tag) {
 			delete(entries, e)
 			removed = append(removed, e)
 		}
 	}
 
-	for output, m := range tagToAdd {
-		e := m + t.runID + output
+	for output, tag := range tagToAdd {
+		e := tag + t.runID + output
 		if _, exists := entries[e]; !exists {
 			entries[e] = struct{}{}
 			added = append(added, e)

@@ -134,7 +134,7 @@ func TestARunLeavesOthersOnRecord(t *testing.T) {
 	grant, held := s.grantFor(s.processes["rank"], "u")
 	require.True(t, held)
 
-	mine := &turn{engine: &testEngine{w.at(0)}, scheduler: s, job: &job{process: s.processes["rank"], key: "u", grant: grant}}
+	mine := &runEngine{engine: &testEngine{w.at(0)}, scheduler: s, job: &job{process: s.processes["rank"], key: "u", grant: grant}}
 	_, _, err := mine.Outputs(ctx, result)
 	require.NoError(t, err)
 	require.NoError(t, mine.RecordOutputs(ctx, result, wire.OutputChange{Begun: []string{"x"}}))

@@ -84,7 +84,7 @@ func (d *uncertainEntries) renew(output string) {
 
 // TookBack records that the run has removed elements that were recorded as written, and that the set held. Their additions have
 // arrived, so their entries may be removed without waiting. An element that is waiting because of another addition keeps waiting.
-func (t *turn) TookBack(variable wire.ID, elems []string) {
+func (t *runEngine) TookBack(variable wire.ID, elems []string) {
 	for _, e := range elems {
 		if output := record.Output(variable, e); t.job.uncertain.since[output].IsZero() {
 			t.job.uncertain.set(output, time.Time{})
@@ -94,7 +94,7 @@ func (t *turn) TookBack(variable wire.ID, elems []string) {
 
 // Ripe returns the elements that may be removed from the record if no replica holds them. It returns nil unless their number
 // exceeds threshold.
-func (t *turn) Ripe(variable wire.ID, threshold int) (elems []string) {
+func (t *runEngine) Ripe(variable wire.ID, threshold int) (elems []string) {
 	d := &t.job.uncertain
 	// d.lastChecked stays set if no Forget has followed, as when a replica did not answer.
 	if len(d.since) <= threshold || time.Since(d.lastChecked) < recheckInterval {
@@ -124,7 +124,7 @@ func (t *turn) Ripe(variable wire.ID, threshold int) (elems []string) {
 }
 
 // Forget removes the uncertain entries of elems from the record. It removes only entries that the run has read there.
-func (t *turn) Forget(ctx context.Context, variable wire.ID, elems []string) error {
+func (t *runEngine) Forget(ctx context.Context, variable wire.ID, elems []string) error {
 	if err := t.checkGrant(); err != nil {
 		return fmt.Errorf("the record of what process %s writes to variable %s: %w", t.job.process.name, variable, err)
 	}
@@ -142,7 +142,7 @@ func (t *turn) Forget(ctx context.Context, variable wire.ID, elems []string) err
 }
 
 // removeEntries removes from the job's record those entries that the job knows and for which shouldRemove returns true.
-func (t *turn) removeEntries(ctx context.Context, shouldRemove func(entry string) bool) error {
+func (t *runEngine) removeEntries(ctx context.Context, shouldRemove func(entry string) bool) error {
 	var writes [][]string
 	size := maxForgetBytes
 	for entry := range t.job.outputs {

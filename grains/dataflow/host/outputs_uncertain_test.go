@@ -21,7 +21,7 @@ func TestWhenADoubtIsRipe(t *testing.T) {
 		set := wire.NewID("results", "u")
 		table := &view.Table{Number: 1, Members: []view.Member{{State: view.Active}}}
 		views.Set(table)
-		run := &turn{job: &job{}, scheduler: &scheduler{host: &Host{config: Config{Views: views}}}}
+		run := &runEngine{job: &job{}, scheduler: &scheduler{host: &Host{config: Config{Views: views}}}}
 		entries := map[string]struct{}{}
 		put := func(by, elem string) { entries[record.Doubtful+by+record.Output(set, elem)] = struct{}{} }
 		forgettable := func() []string {

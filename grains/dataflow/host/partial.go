@@ -39,13 +39,13 @@ func (l *deadSilos) observe(v *view.Table) {
 		return
 	}
 
-	served := map[view.SiloID]bool{}
+	seenActive := map[view.SiloID]bool{}
 	for _, m := range v.Members {
-		served[m.ID] = m.State == view.Active || m.State != view.Leaving && l.wasActive[m.ID]
+		seenActive[m.ID] = m.State == view.Active || m.State != view.Leaving && l.wasActive[m.ID]
 	}
 
 	l.number = v.Number
-	l.wasActive = served
+	l.wasActive = seenActive
 }
 
 // has reports whether a silo that is not currently active has died without leaving gracefully.
@@ -112,7 +112,7 @@ func unreachableError(kind string) error {
 }
 
 func (r variableOrigin) fetchMissing(ctx context.Context) bool {
-	if r.instanceID.local { // a local instance substitutes for a placed instance that is cut off
+	if r.instanceID.local { // a local instance substitutes for a primary instance that is cut off
 		return true
 	}
 
@@ -184,7 +184,7 @@ func (f *outputCopy) UseWhole(use func(materialized any)) error {
 }
 
 // ReadsWhole is a marker method that makes views call UseWhole, which rejects partial outputs.
-func (*turn) ReadsWhole() {}
+func (*runEngine) ReadsWhole() {}
 
 // ReadsWhole is a marker method that makes views call UseWhole, which rejects partial outputs.
-func (*sharedTurn) ReadsWhole() {}
+func (*sharedValueEngine) ReadsWhole() {}

@@ -78,10 +78,10 @@ func (t target) refusalKeyAt(run view.Run) refusalKey {
 // another request.
 const maxBuildRefusals = 1 << 17
 
-func (vs *buildRefusals) lacks(m *view.Member, t target) bool {
-	vs.mu.Lock()
-	defer vs.mu.Unlock()
-	return vs.all[t.refusalKeyAt(m.Run)]
+func (br *buildRefusals) lacks(m *view.Member, t target) bool {
+	br.mu.Lock()
+	defer br.mu.Unlock()
+	return br.all[t.refusalKeyAt(m.Run)]
 }
 
 // errOtherBuild means that the build of the silo that was asked lacks the instance. The next silo can be asked immediately.
@@ -89,28 +89,28 @@ var errOtherBuild = errors.New("the silo has another build")
 
 // recordAnswer records a silo's answer if it shows that the silo's build lacks the target, and returns errOtherBuild in that
 // case.
-func (vs *buildRefusals) recordAnswer(dest location, answer *message) error {
+func (br *buildRefusals) recordAnswer(dest location, answer *message) error {
 	if answer.Type != answerRefused || answer.Failure != nil || answer.Denied || !answer.Lacks {
 		return nil
 	}
 
-	vs.mu.Lock()
-	defer vs.mu.Unlock()
+	br.mu.Lock()
+	defer br.mu.Unlock()
 
-	if vs.all == nil || len(vs.all) >= maxBuildRefusals {
-		vs.all = map[refusalKey]bool{}
+	if br.all == nil || len(br.all) >= maxBuildRefusals {
+		br.all = map[refusalKey]bool{}
 	}
 
-	vs.all[dest.refusalKeyAt(dest.Run)] = true
+	br.all[dest.refusalKeyAt(dest.Run)] = true
 	return errOtherBuild
 }
 
 // prune forgets the refusals of the incarnations that have ended.
-func (vs *buildRefusals) prune(t *view.Table) {
-	vs.mu.Lock()
-	defer vs.mu.Unlock()
+func (br *buildRefusals) prune(t *view.Table) {
+	br.mu.Lock()
+	defer br.mu.Unlock()
 
-	maps.DeleteFunc(vs.all, func(k refusalKey, _ bool) bool {
+	maps.DeleteFunc(br.all, func(k refusalKey, _ bool) bool {
 		_, alive := t.Has(k.run)
 		return !alive
 	})

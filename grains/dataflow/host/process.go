@@ -29,7 +29,7 @@ type process struct {
 	lastRound time.Time
 	timerSet  bool // a timer is set to start the next round
 
-	shares      ownShares
+	subsets     keySubsets
 	bulk        map[string]*bulkCatchUp // by family
 	newestToken atomic.Uint64           // the newest fencing token of the slots that this silo holds
 
@@ -56,18 +56,18 @@ type job struct {
 	retry           *time.Timer
 	failures        int
 	failure         wire.Failing
-	lacksReplica    atomic.Bool // a replica of a trigger's variable may be down; see turn.Align
+	lacksReplica    atomic.Bool // a replica of a trigger's variable may be down; see runEngine.Align
 
 	// Only the goroutine that runs the job uses these three fields, and it does so without the lock.
 	outputs   map[string]struct{} // the entries of the job's record, as the last run left them
 	uncertain uncertainEntries    // the state of the uncertain entries of that record
-	unsaved   []byte              // an action's record that turn.Finish has not managed to save yet
+	unsaved   []byte              // an action's record that runEngine.Finish has not managed to save yet
 
 	deps    dependencies // what the last successful run read, and everything that was read since
 	runDeps dependencies // what the current run has read so far
 
 	caughtUp     catchUpState
-	waitingReads int // how many reads of the current run may be waiting to catch up; see turn.waitInterruptibly
+	waitingReads int // how many reads of the current run may be waiting to catch up; see runEngine.waitInterruptibly
 }
 
 // dependencies lists the data that a run depends on.
@@ -145,7 +145,7 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 		}
 	}()
 
-	t := &turn{engine: s.host.config.Engine, scheduler: s, job: j}
+	t := &runEngine{engine: s.host.config.Engine, scheduler: s, job: j}
 	if s.host.isDeleted(wire.NewID(j.process.kind.Of, j.key)) {
 		return t.finalize(ctx)
 	}

@@ -27,7 +27,7 @@ func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 	node := t.name
 	request := message{Type: requestQuery, Batch: q.From, Last: q.After, Part: uint64(q.Size)}
 	for wait := 5 * time.Millisecond; f.lifetime.Err() == nil; wait = backoff.Next(wait, f.timing.heartbeat) {
-		answer, err := f.queryPlaced(ctx, t, request)
+		answer, err := f.queryPrimary(ctx, t, request)
 		switch {
 		case err == nil && answer.Text != "":
 			return fmt.Errorf("view %s: %s", node, answer.Text)
@@ -56,8 +56,8 @@ func AskedGroup(payload []byte) []byte {
 	return nil
 }
 
-// queryPlaced sends a query to the silo that runs the target.
-func (f *Follower) queryPlaced(ctx context.Context, t target, request message) (*message, error) {
+// queryPrimary sends a query to the silo that runs the target.
+func (f *Follower) queryPrimary(ctx context.Context, t target, request message) (*message, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.timing.request)
 	defer cancel()
 

@@ -278,7 +278,7 @@ func (h *history) converged(s spring) numbers {
 	return out
 }
 
-// check waits until every copy equals the computation from scratch, and follows its placed operator.
+// check waits until every copy equals the computation from scratch, and follows its primary instance.
 func (h *history) check() {
 	for _, v := range h.graph.vertices {
 		want := v.batch()

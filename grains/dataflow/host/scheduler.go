@@ -15,7 +15,7 @@ import (
 
 // The scheduler runs the processes of a silo. It has a job for each key whose slot the silo holds. Changes of variables, views
 // and the membership put jobs into one queue, and a fixed number of workers (runWorker) run them. A job never runs concurrently
-// with itself: a change during its run sets job.rerun. Each run registers what it reads in the dependency indexes (turn.go), in
+// with itself: a change during its run sets job.rerun. Each run registers what it reads in the dependency indexes (run_engine.go), in
 // which a change looks up the jobs to queue.
 //
 // Two more events queue a job. A failed run sets the timer job.retry. A change of the job's record queues a check
@@ -106,7 +106,7 @@ func (s *scheduler) start() error {
 		))
 
 		for _, p := range s.processes {
-			if err := s.followOwn(p, record.Name, p.kind.Of); err != nil {
+			if err := s.followJobKeys(p, record.Name, p.kind.Of); err != nil {
 				return fmt.Errorf("following the variables of process %s: %w", p.name, err)
 			}
 		}
@@ -150,7 +150,7 @@ func (s *scheduler) stop() {
 // membershipChanged creates jobs for the keys that this silo has gained, and removes the jobs of the keys that it has lost.
 func (s *scheduler) membershipChanged() {
 	for _, p := range s.processes {
-		s.updateShares(p)
+		s.updateSubsets(p)
 	}
 
 	s.mu.Lock()

@@ -77,7 +77,7 @@ func (h *Host) Survey() (survey Survey) {
 	}
 
 	for _, l := range h.openLinks() {
-		if l.isForeign() {
+		if l.followsOtherBuild() {
 			continue
 		}
 

@@ -11,14 +11,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves foreign readers: readers whose build differs from this silo's build, and that cannot contact a silo with their
+// This file serves readers whose build differs from this silo's build, and that cannot contact a silo with their
 // own build. A reader with a session, such as a device, is connected to only one silo. A reader of an older release, one whose
 // requests carry no role (placement.go), asks only the owner of the instance's slot. The silo that they ask therefore follows the
 // instance on their behalf, and forwards its elements as bytes: through a copy that no other reader shares for a session
-// (followForeign), and through a relay for an older reader (answerOlderRelease).
+// (followOtherBuild), and through a relay for an older reader (answerOlderRelease).
 
-// followForeign is Follow for a reader of another build. The copy is private to the caller, and ends with ctx.
-func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, error) {
+// followOtherBuild is Follow for a reader of another build. The copy is private to the caller, and ends with ctx.
+func (f *Follower) followOtherBuild(ctx context.Context, t target) (wire.Followed, error) {
 	// A zero byte begins the suffix of a part or a local instance (instance_id.go).
 	if strings.Contains(t.name, "\x00") { // such a name would address an instance of a node without an authorization check for that node
 		return nil, &wire.BuildError{View: t.name}
@@ -30,7 +30,7 @@ func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, 
 	lifetime, cancel := context.WithCancel(f.lifetime)
 	stop := context.AfterFunc(ctx, cancel)
 	c := newCopy(t.name, follow.OpaqueKind(t.name), lifetime.Done(), cancel, func() {})
-	if f.open(lifetime, t, foreignCopy{c}) == nil {
+	if f.open(lifetime, t, otherBuildCopy{c}) == nil {
 		return nil, ErrStopped
 	}
 
@@ -43,12 +43,12 @@ func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, 
 	return followed, err
 }
 
-// foreignCopy is the sink of a copy that followForeign has created.
-type foreignCopy struct{ *outputCopy }
+// otherBuildCopy is the sink of a copy that followOtherBuild has created.
+type otherBuildCopy struct{ *outputCopy }
 
-// isForeign reports whether a link follows the instance of another build.
-func (l *link) isForeign() bool {
-	_, isPrivateCopy := l.sink.(foreignCopy)
+// followsOtherBuild reports whether a link follows the instance of another build.
+func (l *link) followsOtherBuild() bool {
+	_, isPrivateCopy := l.sink.(otherBuildCopy)
 	return isPrivateCopy || l.feedsRelay()
 }
 
@@ -69,7 +69,7 @@ func (h *Host) answerOlderRelease(ctx context.Context, sender subscriber, t targ
 	}
 
 	if m.Type == requestQuery {
-		answer, err := h.queryPlaced(ctx, t, *m)
+		answer, err := h.queryPrimary(ctx, t, *m)
 		if err != nil {
 			return refusalFor(errorForOlderRelease(err))
 		}

@@ -9,39 +9,39 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A turn is the wire.Engine that a process's function gets for one run. scheduler.run creates it, and it wraps the silo's engine.
-// Each read is registered in the scheduler's indexes, so that a change runs the job again. Each write first checks that the silo
-// still holds the key. Grain calls and transactions are refused: turn_fenced.go has the engine for them. More methods of turn are in
-// outputs.go, outputs_uncertain.go and deletion.go.
+// A runEngine is the wire.Engine that a process's function gets for one run. scheduler.run creates it, and it wraps the silo's
+// engine. Each read is registered in the scheduler's indexes, so that a change runs the job again. Each write first checks that
+// the silo still holds the key. Grain calls and transactions are refused: run_engine_fenced.go has the engine for them. More
+// methods of runEngine are in outputs.go, outputs_uncertain.go and deletion.go.
 
 type engine = wire.Engine
 
-// turn is the engine of one run of a process: it tracks what the run reads. It is a wire.Recorder and a wire.Sharer.
-type turn struct {
+// runEngine is the engine of one run of a process: it tracks what the run reads. It is a wire.Recorder and a wire.Sharer.
+type runEngine struct {
 	engine
 	scheduler     *scheduler
 	job           *job
 	runID         string // identifies this run in the record; "" until the run has added an entry
 	hasReadRecord bool   // the run has read the record of its outputs
-	version       string // the version of the record that the run has loaded; see turn_fenced.go
+	version       string // the version of the record that the run has loaded; see run_engine_fenced.go
 }
 
-func (t *turn) unsupported(operation string) error {
+func (t *runEngine) unsupported(operation string) error {
 	return fmt.Errorf("process %s %s: %w: a process reads variables and views, and writes variables", t.job.process.name, operation, wire.ErrUnsupported)
 }
 
 // Call implements wire.Engine.
-func (t *turn) Call(_ context.Context, grain wire.ID, _ wire.Invocation) error {
+func (t *runEngine) Call(_ context.Context, grain wire.ID, _ wire.Invocation) error {
 	return t.unsupported("calls grain " + grain.String())
 }
 
 // Atomic implements wire.Engine.
-func (t *turn) Atomic(context.Context, wire.Closure) error {
+func (t *runEngine) Atomic(context.Context, wire.Closure) error {
 	return t.unsupported("begins an atomic block")
 }
 
 // Mutate implements wire.Engine: a run whose key is elsewhere, or whose silo has no lease, writes nothing.
-func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+func (t *runEngine) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	if err := t.checkGrant(); err != nil {
 		return fmt.Errorf("process %s writes variable %s: %w", t.job.process.name, variable, err)
 	}
@@ -56,7 +56,7 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 
 // checkGrant returns an error if the run must not cause any more side effects, because the silo has lost the key's slot or its
 // lease.
-func (t *turn) checkGrant() error {
+func (t *runEngine) checkGrant() error {
 	c := &t.scheduler.host.config
 	if t.scheduler.host.hooks.unfenced.On() {
 		return nil
@@ -65,7 +65,7 @@ func (t *turn) checkGrant() error {
 }
 
 // Read implements wire.Engine.
-func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) (err error) {
+func (t *runEngine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) (err error) {
 	consistency := wire.ConsistencyOf(ctx)
 	// A read with a wire.Tail is a long poll: it waits for the variable's next change.
 	if consistency.Tail != nil {
@@ -84,7 +84,7 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 
 	// The scheduler is notified only about the variables that this silo follows.
 	if variable.Key() == t.job.key {
-		err = t.scheduler.followOwn(t.job.process, variable.Kind())
+		err = t.scheduler.followJobKeys(t.job.process, variable.Kind())
 	} else {
 		err = t.scheduler.host.variables.Follow(variable.Kind())
 	}
@@ -102,7 +102,7 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 }
 
 // Keys implements wire.Engine.
-func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
+func (t *runEngine) Keys(ctx context.Context, family string) ([]string, error) {
 	t.scheduler.mu.Lock()
 	addDependency(t.scheduler, t.job, family, struct{}{}, t.job.deps.families, t.job.runDeps.families, t.scheduler.byFamily)
 	t.scheduler.mu.Unlock()
@@ -126,7 +126,7 @@ func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
 }
 
 // Follow implements wire.Engine.
-func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
+func (t *runEngine) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if wire.QueryOf(ctx) != nil {
 		return nil, t.unsupported("reads a page of " + node)
 	}
@@ -149,7 +149,7 @@ func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
 }
 
 // Shared implements wire.Sharer.
-func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.Context, e wire.Engine) (any, error)) (any, error) {
+func (t *runEngine) Shared(ctx context.Context, name string, value func(ctx context.Context, e wire.Engine) (any, error)) (any, error) {
 	p := t.job.process
 	t.scheduler.mu.Lock()
 	v := p.shared[name]
@@ -218,48 +218,48 @@ func (s *scheduler) computeShared(ctx context.Context, v *sharedValue, name stri
 		}
 	}()
 
-	return value(ctx, &sharedTurn{s.host.config.Engine, s, v, fmt.Sprintf("shared value %q of process %s", name, p.name)})
+	return value(ctx, &sharedValueEngine{s.host.config.Engine, s, v, fmt.Sprintf("shared value %q of process %s", name, p.name)})
 }
 
-// sharedTurn is the engine of the function that computes a shared value. It can only read views.
-type sharedTurn struct {
+// sharedValueEngine is the engine of the function that computes a shared value. It can only read views.
+type sharedValueEngine struct {
 	engine
 	scheduler *scheduler
 	value     *sharedValue
 	name      string
 }
 
-func (t *sharedTurn) unsupported(operation string) error {
+func (t *sharedValueEngine) unsupported(operation string) error {
 	return fmt.Errorf("%s %s: %w: it may depend on views alone", t.name, operation, wire.ErrUnsupported)
 }
 
 // Call implements wire.Engine.
-func (t *sharedTurn) Call(_ context.Context, grain wire.ID, _ wire.Invocation) error {
+func (t *sharedValueEngine) Call(_ context.Context, grain wire.ID, _ wire.Invocation) error {
 	return t.unsupported("calls grain " + grain.String())
 }
 
 // Mutate implements wire.Engine.
-func (t *sharedTurn) Mutate(_ context.Context, variable wire.ID, _ []byte) error {
+func (t *sharedValueEngine) Mutate(_ context.Context, variable wire.ID, _ []byte) error {
 	return t.unsupported("writes variable " + variable.String())
 }
 
 // Read implements wire.Engine.
-func (t *sharedTurn) Read(_ context.Context, variable wire.ID, _ func(wire.Object)) error {
+func (t *sharedValueEngine) Read(_ context.Context, variable wire.ID, _ func(wire.Object)) error {
 	return t.unsupported("reads variable " + variable.String())
 }
 
 // Keys implements wire.Engine.
-func (t *sharedTurn) Keys(_ context.Context, family string) ([]string, error) {
+func (t *sharedValueEngine) Keys(_ context.Context, family string) ([]string, error) {
 	return nil, t.unsupported("lists the keys of " + family)
 }
 
 // Atomic implements wire.Engine.
-func (t *sharedTurn) Atomic(context.Context, wire.Closure) error {
+func (t *sharedValueEngine) Atomic(context.Context, wire.Closure) error {
 	return t.unsupported("begins an atomic block")
 }
 
 // Follow implements wire.Engine.
-func (t *sharedTurn) Follow(ctx context.Context, node string) (wire.Followed, error) {
+func (t *sharedValueEngine) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if wire.QueryOf(ctx) != nil {
 		return nil, t.unsupported("reads a page of " + node)
 	}

@@ -13,12 +13,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file implements wire.Fenced on a turn, for the processes that do more than derive variables: those that Invariant,
+// This file implements wire.Fenced on a runEngine, for the processes that do more than derive variables: those that Invariant,
 // Trigger, Bind and Move of package dataflow declare. It gives a run a durable record for its key, and an engine that can call
 // grains and begin transactions. The record is saved like the state of a grain, under the fencing token of the key's slot. The
-// engine calls turn.checkGrant, so that a silo that has lost the key causes no more side effects.
+// engine calls runEngine.checkGrant, so that a silo that has lost the key causes no more side effects.
 //
-// A run calls Load first, because each Save is a compare-and-swap on the version in turn.version. An invariant calls Save before
+// A run calls Load first, because each Save is a compare-and-swap on the version in runEngine.version. An invariant calls Save before
 // its action. Finish is called after an action has succeeded. If Finish fails, the job keeps the record in job.unsaved, and the
 // next Load saves and returns it, so that this silo does not repeat the action.
 
@@ -26,13 +26,13 @@ import (
 var recordField = state.Field{Number: 1, Name: "record"}
 
 // owner describes the job to the provider of its record, as if it were a grain.
-func (t *turn) owner() state.Owner {
+func (t *runEngine) owner() state.Owner {
 	j := t.job
 	return state.Owner{Grain: wire.NewID(j.process.name, j.key), Slot: j.grant.Slot, Token: j.grant.Token}
 }
 
 // Load implements wire.Fenced.
-func (t *turn) Load(ctx context.Context) ([]byte, error) {
+func (t *runEngine) Load(ctx context.Context) ([]byte, error) {
 	if err := t.checkGrant(); err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (t *turn) Load(ctx context.Context) ([]byte, error) {
 }
 
 // Save implements wire.Fenced.
-func (t *turn) Save(ctx context.Context, record []byte) (err error) {
+func (t *runEngine) Save(ctx context.Context, record []byte) (err error) {
 	t.version, err = t.scheduler.host.config.Records.Save(ctx, t.owner(), recordField, state.Record{Version: t.version, Value: record})
 	if err != nil {
 		return fmt.Errorf("saving its record: %w", err)
@@ -60,7 +60,7 @@ func (t *turn) Save(ctx context.Context, record []byte) (err error) {
 }
 
 // Finish implements wire.Fenced.
-func (t *turn) Finish(_ context.Context, record []byte) error {
+func (t *runEngine) Finish(_ context.Context, record []byte) error {
 	faults.Pause("processes/action-succeeded")
 
 	ctx, cancel := context.WithTimeout(t.scheduler.host.lifetime, sealTime) // the save must also succeed if the key is about to move
@@ -74,7 +74,7 @@ func (t *turn) Finish(_ context.Context, record []byte) error {
 }
 
 // CrossingSuffix returns the suffix for the ID of a threshold crossing that an invariant records now.
-func (t *turn) CrossingSuffix() string {
+func (t *runEngine) CrossingSuffix() string {
 	if suffix := t.scheduler.host.config.CrossingSuffix; suffix != nil {
 		return suffix()
 	}
@@ -82,7 +82,7 @@ func (t *turn) CrossingSuffix() string {
 }
 
 // Align calls [Variables.Align], for triggers. While a replica is down, the job runs again whenever the membership changes.
-func (t *turn) Align(ctx context.Context, variable wire.ID) (hash, absent uint64, err error) {
+func (t *runEngine) Align(ctx context.Context, variable wire.ID) (hash, absent uint64, err error) {
 	t.job.lacksReplica.Store(true) // set before the call, so that a membership change during the call is not missed
 	hash, absent, err = t.scheduler.host.variables.Align(ctx, variable)
 	t.job.lacksReplica.Store(absent != 0)
@@ -90,7 +90,7 @@ func (t *turn) Align(ctx context.Context, variable wire.ID) (hash, absent uint64
 }
 
 // Caller implements wire.Fenced.
-func (t *turn) Caller() wire.Engine {
+func (t *runEngine) Caller() wire.Engine {
 	if t.job.process.kind.Acts {
 		t.scheduler.replaceWorker(t.job)
 	}
@@ -103,27 +103,27 @@ func (t *turn) Caller() wire.Engine {
 // forwarded here or in deletion.go. TestEachCallerWithEachCapability in integration/suites/filestorage lists them.
 type fenced struct {
 	engine
-	turn *turn
+	run *runEngine
 }
 
 // Call implements wire.Engine.
 func (f fenced) Call(ctx context.Context, grain wire.ID, c wire.Invocation) error {
-	if err := f.turn.checkGrant(); err != nil {
-		return fmt.Errorf("process %s calls grain %s: %w", f.turn.job.process.name, grain, err)
+	if err := f.run.checkGrant(); err != nil {
+		return fmt.Errorf("process %s calls grain %s: %w", f.run.job.process.name, grain, err)
 	}
 	return f.engine.Call(ctx, grain, c)
 }
 
 // Mutate implements wire.Engine.
 func (f fenced) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
-	return f.turn.Mutate(ctx, variable, op)
+	return f.run.Mutate(ctx, variable, op)
 }
 
 // Follow implements wire.Engine. A long-running process, such as a Bind, waits for a refresh of the copy (refresh.go), as other
 // processes do. An action does not wait: it reads views as a grain does.
 func (f fenced) Follow(ctx context.Context, node string) (wire.Followed, error) {
-	if job := f.turn.job; job.process.kind.Stays {
-		return f.turn.scheduler.host.followFresh(ctx, node, job.grant.Token)
+	if job := f.run.job; job.process.kind.Stays {
+		return f.run.scheduler.host.followFresh(ctx, node, job.grant.Token)
 	}
 
 	return f.engine.Follow(ctx, node)
@@ -132,13 +132,13 @@ func (f fenced) Follow(ctx context.Context, node string) (wire.Followed, error) 
 // Atomic implements wire.Engine.
 func (f fenced) Atomic(ctx context.Context, b wire.Closure) error {
 	run := b.Run
-	b.Run = func(ctx context.Context) error { return cmp.Or(run(ctx), f.turn.checkGrant()) }
+	b.Run = func(ctx context.Context) error { return cmp.Or(run(ctx), f.run.checkGrant()) }
 	return f.engine.Atomic(ctx, b)
 }
 
 // Revoke implements wire.Revoker.
 func (f fenced) Revoke(ctx context.Context, principal string) error {
-	if err := f.turn.checkGrant(); err != nil {
+	if err := f.run.checkGrant(); err != nil {
 		return err
 	}
 	return wire.Revoke(ctx, f.engine, principal)
@@ -146,7 +146,7 @@ func (f fenced) Revoke(ctx context.Context, principal string) error {
 
 // DeleteAccount implements wire.AccountDeleter.
 func (f fenced) DeleteAccount(ctx context.Context, principal string) error {
-	if err := f.turn.checkGrant(); err != nil {
+	if err := f.run.checkGrant(); err != nil {
 		return err
 	}
 	return wire.DeleteAccount(ctx, f.engine, principal)
@@ -158,7 +158,7 @@ func (f fenced) MaxChange() int { return wire.MaxChangeOf(f.engine) }
 // Events returns the event log, for wire.EventsOf. It returns nil once the key is lost. A stream is then used through Call, which
 // reports the error.
 func (f fenced) Events() wire.EventLog {
-	if f.turn.checkGrant() != nil {
+	if f.run.checkGrant() != nil {
 		return nil
 	}
 	return wire.EventsOf(f.engine)
@@ -182,7 +182,7 @@ func (f fenced) FileHost() (seam.Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fencedFiles{host, f.turn.job.process.name, f.turn.checkGrant}, nil
+	return fencedFiles{host, f.run.job.process.name, f.run.checkGrant}, nil
 }
 
 // fencedFiles wraps a seam.Host, and refuses to change files once the silo has lost the run's key or its lease.
