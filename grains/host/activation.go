@@ -223,7 +223,7 @@ func runInTurn(ctx context.Context, t *turn, reentered reentry, r *request) (cal
 	a := t.activation
 
 	// A call that pulls the next batch from an iterator may need no turn: see streams.go.
-	if r.traits.Stream && a.gate.joinsStream(t, r) {
+	if r.traits.Stream && a.gate.joinsIterator(t, r) {
 		defer t.finish()
 		return a.perform(ctx, t, r, false)
 	}

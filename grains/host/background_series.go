@@ -21,9 +21,9 @@ func (a *activation) runSeries(ctx context.Context, r request) (callOutcome, err
 		r.runner = first
 	}
 
-	v, err := a.run(wire.WithSeriesValues(ctx, first.args), &r)
+	outcome, err := a.run(wire.WithSeriesValues(ctx, first.args), &r)
 	for _, args := range series.Args {
-		if v != ran || err != nil {
+		if outcome != ran || err != nil {
 			break
 		}
 
@@ -36,10 +36,10 @@ func (a *activation) runSeries(ctx context.Context, r request) (callOutcome, err
 		next := &encodedCall{method: r.method, args: args}
 		r.runner = next
 		series.Passed.Add(1) // before the call: a caller on this silo may give up on it
-		v, err = a.run(wire.WithSeriesValues(ctx, args), &r)
-		if v == notRun {
+		outcome, err = a.run(wire.WithSeriesValues(ctx, args), &r)
+		if outcome == notRun {
 			series.Passed.Add(-1)
-			v = ran
+			outcome = ran
 			err = nil
 			break
 		}
@@ -48,7 +48,7 @@ func (a *activation) runSeries(ctx context.Context, r request) (callOutcome, err
 		first.badArguments = next.badArguments
 	}
 
-	if local != nil && v == ran {
+	if local != nil && outcome == ran {
 		if f, ok := err.(*encodedError); ok {
 			err = wire.MethodError(f.error, r.method.ErrorTable())
 		} else if err == nil {
@@ -56,7 +56,7 @@ func (a *activation) runSeries(ctx context.Context, r request) (callOutcome, err
 		}
 	}
 
-	return v, err
+	return outcome, err
 }
 
 // continuesSeries reports whether the next event of a series may begin. It may not after a recent deletion of events with the

@@ -213,7 +213,9 @@ func (h *Host) callHere(ctx context.Context, site *callSite, target wire.ID,
 
 		h.awaitSuccessor(ctx, a)
 		h.endWaits.endWait(waitingAct)
-		if r.branch != nil && r.branch.Err() != nil { // OnDeactivate may wait for the attempt's lock, and ctx may belong to a goroutine and never be cancelled
+		// OnDeactivate may wait for the attempt's lock. The end of the attempt need not cancel ctx, because a goroutine may use a
+		// context of its own.
+		if r.branch != nil && r.branch.Err() != nil {
 			return true, nil, r.refuseAttemptOver(target)
 		}
 
@@ -312,7 +314,9 @@ func (h *Host) prepareCall(ctx context.Context, target wire.ID, kind *wire.Grain
 
 	if r.retry {
 		reply, priorAttempts, done, err := h.Blocks.Resume(ctx, r.root, r.traits.Idempotent)
-		if done && !h.replies.keeps(target, kind, r.method) { // The reply was stored by another build, or before it turned out to be wrong.
+		// This silo does not store the method's replies, so it does not trust this one. Another build has stored it, or it was
+		// stored before the method's stored replies were found to differ from its results.
+		if done && !h.replies.keeps(target, kind, r.method) {
 			return true, ranEarlier, wire.ErrReplyLost
 		}
 

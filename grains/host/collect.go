@@ -139,7 +139,7 @@ func (h *Host) discard(a *activation, reason string) {
 	a.gate.mu.Unlock()
 	if first {
 		h.logDeactivated(a, reason)
-		a.gate.endStreams()
+		a.gate.endIterators()
 		h.table.remove(a)
 		a.markTerminated()
 	}

@@ -83,7 +83,7 @@ func (h *Host) freeMemory(live, cycle uint64) {
 		h.table.each(func(a *activation) bool {
 			if ended < maxGrains && idleBucket(h.collectableFor(a, now)) >= minBucket && h.deactivateIfIdle(a, now, string(wire.DeactivatedMemoryPressure)) {
 				ended++
-				h.counts.memory.Add(1)
+				h.counts.memoryPressure.Add(1)
 			}
 			return ended < maxGrains && !h.draining.Load()
 		})

@@ -103,7 +103,7 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 				// its deferred calls.
 				go func() {
 					<-ready
-					a.gate.endStreams()
+					a.gate.endIterators()
 				}()
 			}
 
@@ -118,7 +118,7 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 	defer a.host.table.remove(a)
 
 	a.host.logDeactivated(a, opts.reason)
-	a.gate.endStreams()
+	a.gate.endIterators()
 	if a.gate.isKilled() || a.gate.impl == nil {
 		return nil
 	}

@@ -128,16 +128,16 @@ func (h *Host) Kept() (grains, bytes int) {
 }
 
 // Handover is the memory of a grain on its way.
-func Handover(id wire.ID, token uint64, memory []byte) []byte {
-	return appendHandover(nil, handover{id, view.Grant{Kind: id.Kind(), Slot: view.Slot(id), Token: token}, memory, sealID{}})
+func Handover(id wire.ID, token uint64, inMemoryState []byte) []byte {
+	return appendHandover(nil, handover{id, view.Grant{Kind: id.Kind(), Slot: view.Slot(id), Token: token}, inMemoryState, sealID{}})
 }
 
 // SealedHandover is the message with a grain's memory, from a silo that has sealed its slot in that membership.
-func SealedHandover(id wire.ID, membership *view.Table, memory []byte) []byte {
+func SealedHandover(id wire.ID, membership *view.Table, inMemoryState []byte) []byte {
 	row, _ := membership.Of(id)
 	grant := view.Grant{Kind: id.Kind(), Slot: row.Slot, Token: row.Token}
 
-	return appendHandover(nil, handover{id, grant, memory, sealID{pool: row.Pool, membership: membership.Number}})
+	return appendHandover(nil, handover{id, grant, inMemoryState, sealID{pool: row.Pool, membership: membership.Number}})
 }
 
 // Forged is a call in which every turn here of the grain is said to wait for it, in one transaction.

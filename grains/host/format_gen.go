@@ -13,7 +13,7 @@ func putHandover(b []byte, v *handover) []byte {
 	b = protowire.AppendString(append(b, 0x0a), string(v.id.Key()))
 	b = append(b, 0x12, 0)
 	b = wire.Sealed(link.AppendGrant(b, v.grant), len(b))
-	b = protowire.AppendBytes(append(b, 0x1a), v.memory)
+	b = protowire.AppendBytes(append(b, 0x1a), v.inMemoryState)
 	if v.seal.membership != 0 {
 		b = append(b, 0x32, 0)
 		b = wire.Sealed(putSealID(b, &v.seal), len(b))
@@ -48,7 +48,7 @@ func consumeHandover(b []byte, v *handover) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.memory = append([]byte{}, raw...)
+			v.inMemoryState = append([]byte{}, raw...)
 		case 6:
 			raw, bad := f.Bytes()
 			if bad != nil {

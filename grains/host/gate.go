@@ -86,7 +86,7 @@ func (g *gate) unlock() {
 		w.backlog = nil
 		w.primaryOnly = nil
 		w.youngest = commit.Timestamp{}
-		_ = w.turnstile.Warm() // the next gate that takes it from the pool may be past its first turn
+		_ = w.turnstile.Warm() // undoes Cold, because the next gate that takes it from the pool may have an activated grain
 		busyStatePool.Put(w)
 	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that transactions have used keeps its busyState
 		w.waiting = nil
@@ -138,7 +138,7 @@ func (g *gate) addWaiter(call commit.CallID) *waiter {
 }
 
 // await waits until a call is granted the turn or the lock. If ctx has no deadline and limit is not 0, it waits no longer than
-// limit. It returns errRefused, errTooLong or ctx's error if the call has stopped waiting without a grant.
+// limit. It returns errRefused, errTooLong or ctx's error if the call has stopped waiting without getting what it waited for.
 func (g *gate) await(ctx context.Context, call commit.CallID, w *waiter, limit time.Duration) error {
 	var timeout <-chan time.Time
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline && limit > 0 {

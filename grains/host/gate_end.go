@@ -177,7 +177,7 @@ func (g *gate) endIfIdle(since, now time.Duration) bool {
 	g.lock()
 	defer g.unlock()
 
-	if g.phase != serving || g.yielded > 0 || g.lastUsed > since || g.keepUntil > now || !g.turnstile.Idle() || g.hasOpenStreams() {
+	if g.phase != serving || g.yielded > 0 || g.lastUsed > since || g.keepUntil > now || !g.turnstile.Idle() || g.hasOpenIterators() {
 		return false
 	}
 
@@ -216,7 +216,7 @@ func (g *gate) idleFor(now time.Duration) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.yielded > 0 || !g.turnstile.Idle() || g.hasOpenStreams()) {
+	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.yielded > 0 || !g.turnstile.Idle() || g.hasOpenIterators()) {
 		return -1
 	}
 
@@ -228,7 +228,7 @@ func (g *gate) unusedFor(now time.Duration) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.hasOpenStreams() || slices.ContainsFunc(g.turns, (*turn).resetsIdleTime)) {
+	if g.phase != serving || g.keepUntil > now || g.busyState != nil && (g.hasOpenIterators() || slices.ContainsFunc(g.turns, (*turn).resetsIdleTime)) {
 		return -1
 	}
 
@@ -242,7 +242,7 @@ func (t *turn) resetsIdleTime() bool { return t.traits&housekeeping == 0 }
 func (g *gate) isQuiescent() bool {
 	g.lock()
 	defer g.unlock()
-	return len(g.turns) == 0 && g.turnstile.Queued() == 0 && !g.hasOpenStreams()
+	return len(g.turns) == 0 && g.turnstile.Queued() == 0 && !g.hasOpenIterators()
 }
 
 // fence makes sure that nothing that the activation does from now on has an effect.

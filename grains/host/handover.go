@@ -19,40 +19,40 @@ import (
 // handover is best effort: state that is lost, late or possibly stale is not used.
 
 // handOver sends the grain's in-memory state to its next silo.
-func (a *activation) handOver(e stopOptions) {
+func (a *activation) handOver(opts stopOptions) {
 	h := a.host
 	sender, ok := a.gate.impl.(grains.HandsOver)
-	if !ok || h.HandOver == nil || e.handoverCtx.Err() != nil {
+	if !ok || h.HandOver == nil || opts.handoverCtx.Err() != nil {
 		return
 	}
 
-	var memory []byte
-	err := a.runFinalHook(e.handoverCtx, e, handOverHook, func(ctx context.Context) (err error) {
-		memory, err = sender.HandOver(ctx)
+	var inMemoryState []byte
+	err := a.runFinalHook(opts.handoverCtx, opts, handOverHook, func(ctx context.Context) (err error) {
+		inMemoryState, err = sender.HandOver(ctx)
 		return err
 	})
-	if err == nil && memory == nil {
+	if err == nil && inMemoryState == nil {
 		return // the grain has nothing to hand over
 	}
 
 	if err == nil {
 		err = a.checkGrant() // without the grant, the grain's in-memory state may be stale
 	}
-	if err == nil && len(memory) > h.Limit {
-		err = fmt.Errorf("%d bytes, of %d at most (Config.MaxMessage): %w", len(memory), h.Limit, wire.ErrTooLarge)
+	if err == nil && len(inMemoryState) > h.Limit {
+		err = fmt.Errorf("%d bytes, of %d at most (Config.MaxMessage): %w", len(inMemoryState), h.Limit, wire.ErrTooLarge)
 	}
 
-	m := handover{a.id(), a.grant(), memory, e.seal}
-	m.grant.Token = e.token // the slot's current token, which a merge of pools raises without changing the holder
-	if err == nil && e.dest == h.Self {
+	m := handover{a.id(), a.grant(), inMemoryState, opts.seal}
+	m.grant.Token = opts.token // the slot's current token, which a merge of pools raises without changing the holder
+	if err == nil && opts.dest == h.Self {
 		err = h.handovers.put(m)
 	} else if err == nil {
-		_, err = h.HandOver(e.handoverCtx, e.dest, appendHandover(nil, m))
+		_, err = h.HandOver(opts.handoverCtx, opts.dest, appendHandover(nil, m))
 	}
 
 	if err != nil {
 		h.Logger.Warn("a grain's in-memory state was not handed over, so it starts without it at its next silo",
-			slog.String("grain", a.id().String()), slog.String("to", string(e.dest)), slog.Any("error", err))
+			slog.String("grain", a.id().String()), slog.String("to", string(opts.dest)), slog.Any("error", err))
 	}
 }
 
@@ -60,10 +60,10 @@ func (a *activation) handOver(e stopOptions) {
 //
 //pb:options always
 type handover struct {
-	id     wire.ID    `pb:"1=Key"`
-	grant  view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // the grant under which the grain was active
-	memory []byte     `pb:"3,copy"`
-	seal   sealID     `pb:"6,if=v.seal.membership!=0"` // silos of release 0.5 send none
+	id            wire.ID    `pb:"1=Key"`
+	grant         view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // the grant under which the grain was active
+	inMemoryState []byte     `pb:"3,copy"`
+	seal          sealID     `pb:"6,if=v.seal.membership!=0"` // silos of release 0.5 send none
 }
 
 func appendHandover(b []byte, m handover) []byte { return putHandover(b, &m) }
@@ -72,7 +72,7 @@ func appendHandover(b []byte, m handover) []byte { return putHandover(b, &m) }
 func decodeHandover(b []byte) (m handover, err error) {
 	err = consumeHandover(b, &m)
 	m.id = wire.NewID(m.grant.Kind, m.id.Key())
-	if err == nil && (m.memory == nil || m.grant.Kind == "") {
+	if err == nil && (m.inMemoryState == nil || m.grant.Kind == "") {
 		err = errors.New("no grant, or no in-memory state")
 	}
 
@@ -121,12 +121,12 @@ type handovers struct {
 
 // storedHandover is the in-memory state that one grain has handed over.
 type storedHandover struct {
-	slot        int
-	senderToken uint64 // the token of the activation that has handed it over
-	nextToken   uint64 // the slot's next token, or 0 if it is not known yet
-	seal        sealID
-	memory      []byte
-	timer       *time.Timer // drops the entry after handoverTTL
+	slot          int
+	senderToken   uint64 // the token of the activation that has handed it over
+	nextToken     uint64 // the slot's next token, or 0 if it is not known yet
+	seal          sealID
+	inMemoryState []byte
+	timer         *time.Timer // drops the entry after handoverTTL
 }
 
 // put stores a grain's in-memory state, or returns an error that explains why it cannot.
@@ -157,11 +157,11 @@ func (s *handovers) put(m handover) error {
 	}
 
 	s.drop(m.id)
-	if s.bytes+len(m.memory) > s.config.HandoverRoom {
-		return fmt.Errorf("the in-memory state of %s: %d bytes, and the remaining capacity is %d", m.id, len(m.memory), s.config.HandoverRoom-s.bytes)
+	if s.bytes+len(m.inMemoryState) > s.config.HandoverRoom {
+		return fmt.Errorf("the in-memory state of %s: %d bytes, and the remaining capacity is %d", m.id, len(m.inMemoryState), s.config.HandoverRoom-s.bytes)
 	}
 
-	entry := &storedHandover{slot: m.grant.Slot, senderToken: m.grant.Token, seal: m.seal, memory: m.memory}
+	entry := &storedHandover{slot: m.grant.Slot, senderToken: m.grant.Token, seal: m.seal, inMemoryState: m.inMemoryState}
 	entry.timer = time.AfterFunc(handoverTTL, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -171,7 +171,7 @@ func (s *handovers) put(m handover) error {
 	})
 
 	s.byGrain[m.id] = entry
-	s.bytes += len(entry.memory)
+	s.bytes += len(entry.inMemoryState)
 	return nil
 }
 
@@ -222,14 +222,14 @@ func (s *handovers) take(id wire.ID, token uint64) ([]byte, bool) {
 	}
 
 	s.drop(id)
-	return m.memory, m.nextToken == token || s.faults.useStaleHandover.On()
+	return m.inMemoryState, m.nextToken == token || s.faults.useStaleHandover.On()
 }
 
 // drop removes the entry of one grain; s.mu is held.
 func (s *handovers) drop(id wire.ID) {
 	if m := s.byGrain[id]; m != nil {
 		m.timer.Stop()
-		s.bytes -= len(m.memory)
+		s.bytes -= len(m.inMemoryState)
 		delete(s.byGrain, id)
 	}
 }

@@ -250,7 +250,7 @@ type faults struct {
 	trustForwarded   mutations.Switch // calls that silos forward count as those silos' own calls
 	drainAtOnce      mutations.Switch // sealed slots are released while turns are still running
 	useStaleHandover mutations.Switch // handed-over state is used even if another silo has served the grain since
-	skipCompatCheck  mutations.Switch // calls are served although the numbers of their interface mean other things here
+	skipCompatCheck  mutations.Switch // calls are served although the caller's build numbers the methods and fields differently
 
 	overlapReads  mutations.Switch // read-only calls run concurrently with other calls
 	unbounded     mutations.Switch // no call is refused because too many are waiting

@@ -10,8 +10,8 @@ import (
 // This file refuses the calls of wire.IfActive. If the grain is not in the table, Host.tryCall refuses the call before it stores
 // anything. Otherwise the call waits for its turn, and activation.perform refuses it if the grain has no instance by then.
 
-// notActive returns the result of a call with wire.IfActive whose grain is not active. Its outcome is ran, because the caller
-// must not look for another silo.
+// notActive returns the result of a call with wire.IfActive whose grain is not active. Its callOutcome is the constant ran,
+// because the caller must not look for another silo.
 func notActive(target wire.ID, r *request) error {
 	return &wire.CallError{To: target, Method: r.name, Cause: wire.ErrNotActive}
 }

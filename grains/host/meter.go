@@ -10,25 +10,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file measures the kinds that may move, which means that the cluster may place their grains on the silo of the ledger's
-// leader, where their transactions commit. It records how many requests they get, how much time their methods take, and how much
-// memory their activations need. Package cluster/silo/internal/attract reads the measurements. A few calls are timed, each with a
-// stopwatch (meter_stopwatch.go).
+// This file measures the kinds whose grains the cluster may co-locate with the ledger's leader, where their transactions commit
+// ([MayMove]). It records how many calls they get from callers that would not be co-located with them, how much time their
+// methods take, and how much memory their activations need. Package cluster/silo/internal/attract reads the measurements. A few
+// calls are timed, each with a stopwatch (meter_stopwatch.go).
 
-// Meter measures the calls of the kinds that may move. It is off at first.
+// Meter measures the calls of the kinds that may be co-located with the ledger's leader. It is off at first.
 type Meter struct {
 	on    atomic.Bool
 	kinds map[*wire.GrainKind]*kindMeter // never changes
-	// colocatedKinds has the kinds that may move, and those with //grain:place ledger. It never changes.
+	// colocatedKinds has the kinds that MayMove accepts, and those with //grain:place ledger. It never changes.
 	colocatedKinds map[string]bool
 }
 
 type kindMeter struct {
-	name     string
-	calls    atomic.Uint64
-	requests atomic.Uint64 // the calls whose callers are not in Meter.colocatedKinds
-	timings  atomic.Uint64 // how many calls were chosen for timing since the last Take
-	pinned   atomic.Bool
+	name         string
+	calls        atomic.Uint64
+	outsideCalls atomic.Uint64 // the calls whose callers are not in Meter.colocatedKinds
+	timings      atomic.Uint64 // how many calls were chosen for timing since the last Take
+	pinned       atomic.Bool
 
 	mu        sync.Mutex
 	durations []time.Duration // of the timed calls
@@ -57,10 +57,11 @@ func NewMeter(kinds map[string]wire.Kind) *Meter {
 	return m
 }
 
-// MayMove reports whether the grains of a kind have only transactional state, and no directive for their placement. The kind may be nil.
+// MayMove reports whether the grains of a kind may be co-located with the ledger's leader. They must have only transactional
+// state, and no directive for their placement. The kind may be nil.
 //
-// A kind with ordered methods must not move either. One silo lacks the capacity for the queues of all others, so a move could
-// lose calls.
+// A kind with ordered methods must not be co-located either. One silo lacks the capacity for the queues of all others, so a move
+// could lose calls.
 func MayMove(k *wire.GrainKind) bool {
 	return k != nil && !HasPlacement(k) && !k.Sealed && !k.HasOrdered() && k.Impl != nil && isOnlyStates(reflect.PointerTo(k.Impl))
 }
@@ -95,7 +96,7 @@ func (m *Meter) begin(t *turn, callerKind string) *stopwatch {
 	}
 
 	if !m.colocatedKinds[callerKind] {
-		k.requests.Add(1)
+		k.outsideCalls.Add(1)
 	}
 
 	calls := k.calls.Add(1)
@@ -125,9 +126,9 @@ func (k *kindMeter) add(spent time.Duration) {
 
 // Take returns an estimate of the time that the methods of a kind have taken since the last Take. It also returns how many of
 // their calls have come from callers that would not move to the silo of the ledger's leader together with the kind.
-func (m *Meter) Take(kind *wire.GrainKind) (work time.Duration, requests uint64) {
+func (m *Meter) Take(kind *wire.GrainKind) (work time.Duration, outsideCalls uint64) {
 	k := m.kinds[kind]
-	requests = k.requests.Swap(0)
+	outsideCalls = k.outsideCalls.Swap(0)
 	calls := k.calls.Swap(0)
 	k.timings.Store(0)
 
@@ -137,7 +138,7 @@ func (m *Meter) Take(kind *wire.GrainKind) (work time.Duration, requests uint64)
 	mean := robustMean(k.durations)
 	k.durations = k.durations[:0]
 
-	return mean * time.Duration(calls), requests
+	return mean * time.Duration(calls), outsideCalls
 }
 
 // robustMean returns the winsorized mean: the few longest times are clamped to the next longest. A goroutine that the scheduler

@@ -79,7 +79,7 @@ func (h *Host) acceptOneWay(ctx context.Context, s *callBuffers) (*link.CallRepl
 				return
 			}
 
-			if v := recover(); v != nil { // Hooks run here, where no request handler would recover their panics.
+			if v := recover(); v != nil { // Callbacks such as Config.Authorize run here, where no request handler would recover their panics.
 				h.Logger.Error("the check of a one-way call panicked", "grain", req.To.String(), "method", name, "panic", v, "stack", string(debug.Stack()))
 				earlyResult <- answer{reply: &link.CallReply{
 					Status: link.StatusDenied,

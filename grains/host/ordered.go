@@ -74,7 +74,8 @@ func (h *Host) afterQueue(ctx context.Context, a *activation, r *request) (*acti
 		return a, nil
 	}
 
-	// The activation may have ended meanwhile. Under another token, more calls may have come with the grain.
+	// The activation may have ended meanwhile. If the slot's fencing token has changed, the grain may have moved away and back,
+	// and brought more ordered calls with it.
 	next, err := h.findOrCreate(a.id(), a.kind)
 	if err != nil {
 		return a, err
@@ -87,7 +88,7 @@ func (h *Host) afterQueue(ctx context.Context, a *activation, r *request) (*acti
 }
 
 // acceptOrdered puts a call into its grain's queue, and waits for capacity if necessary. A refusal that a retry would also get
-// has the outcome ran, so that no router repeats the call.
+// is returned with the callOutcome ran, so that no router repeats the call.
 func (h *Host) acceptOrdered(ctx context.Context, target wire.ID, r *request) (callOutcome, error) {
 	call := orderedCall{method: r.method.Info().Number, args: r.copyArgs(), values: wire.ValuesOf(ctx)}
 	if refusal := h.ordered.check(target, r, len(call.args)); refusal != nil {
@@ -197,11 +198,11 @@ func (h *Host) awaitOrdered(ctx context.Context, a *activation, r *request) (wai
 		}
 
 		waited = true
-		passed, err := h.ordered.await(ctx, r, waiter, deadline)
+		mayProceed, err := h.ordered.await(ctx, r, waiter, deadline)
 		if err == errTooLong {
 			err = a.expired(ctx, r, err)
 		}
-		if passed || err != nil {
+		if mayProceed || err != nil {
 			return true, err
 		}
 	}
@@ -209,7 +210,7 @@ func (h *Host) awaitOrdered(ctx context.Context, a *activation, r *request) (wai
 
 // await waits until a queue lets a waiter proceed. If it returns false and no error, the queue has changed, and the call must
 // start over. The error is errTooLong once the deadline has passed.
-func (s *orderedQueues) await(ctx context.Context, r *request, w *queueWaiter, deadline time.Time) (passed bool, err error) {
+func (s *orderedQueues) await(ctx context.Context, r *request, w *queueWaiter, deadline time.Time) (mayProceed bool, err error) {
 	target := w.queue.id
 	shard, _ := s.host.table.locate(target)
 	err = s.host.limits.admit(shard, target, r)
@@ -313,7 +314,8 @@ func (s *orderedQueues) run(q *orderedQueue) {
 var errMethodRemoved = errors.New("this silo's build does not have the method")
 
 // runFirst tries the first call of a queue once, and may run further calls (queued_turns.go). If the call has not begun although
-// the outcome is ran, the activation has failed.
+// the callOutcome is ran, the activation has failed. The error link.ErrAdvanced means that calls have run, and that the next
+// call, if there is one, has not begun.
 func (s *orderedQueues) runFirst(q *orderedQueue, call orderedCall) (*activation, callOutcome, error) {
 	kind := s.host.Kinds[q.id.Kind()].Grain()
 	r := request{queue: q}

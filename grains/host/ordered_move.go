@@ -113,7 +113,7 @@ func (s *orderedQueues) reopen(q *orderedQueue, token uint64) {
 
 	s.advance(q)
 	if q.state == queueOpen {
-		s.startWorker(q)
+		s.startGoroutine(q)
 	}
 }
 

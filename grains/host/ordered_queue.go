@@ -51,9 +51,9 @@ type orderedQueue struct {
 	waitingOrdered  []*queueWaiter // ordered calls that wait for capacity, oldest first
 	waitingOrdinary []*queueWaiter // ordinary calls that wait for earlier ordered calls, oldest first
 
-	hasWorker bool       // a goroutine is executing orderedQueues.run
-	seal      sealID     // set if the queue is leaving or arriving
-	copiedTo  []view.Run // the silos that have confirmed a complete copy
+	hasGoroutine bool       // a goroutine is executing orderedQueues.run
+	seal         sealID     // set if the queue is leaving or arriving
+	copiedTo     []view.Run // the silos that have confirmed a complete copy
 }
 
 // pending returns how many calls wait or run.
@@ -83,12 +83,12 @@ type queueWaiter struct {
 	queue       *orderedQueue
 	call        orderedCall // set for an ordered call
 	endedTarget uint64      // an ordinary call proceeds when the queue's endedCount has reached this value
-	passed      bool
+	mayProceed  bool
 	done        chan struct{} // closed when the waiter may proceed, or is interrupted
 }
 
-func (w *queueWaiter) pass() {
-	w.passed = true
+func (w *queueWaiter) release() {
+	w.mayProceed = true
 	close(w.done)
 }
 
@@ -197,7 +197,7 @@ func (s *orderedQueues) open(id wire.ID, slot int) (*orderedQueue, error) {
 func (s *orderedQueues) accept(q *orderedQueue, call orderedCall) {
 	s.byGrain[q.id] = q
 	s.push(q, call)
-	s.startWorker(q)
+	s.startGoroutine(q)
 }
 
 // hasCapacity reports whether a queue may take one more call, if the limits are multiplied by factor. A queue that already has as
@@ -240,9 +240,9 @@ func (s *orderedQueues) pop(q *orderedQueue) {
 	s.bytes -= size
 }
 
-func (s *orderedQueues) startWorker(q *orderedQueue) {
-	if !q.hasWorker {
-		q.hasWorker = true
+func (s *orderedQueues) startGoroutine(q *orderedQueue) {
+	if !q.hasGoroutine {
+		q.hasGoroutine = true
 		go s.run(q)
 	}
 }
@@ -280,13 +280,13 @@ func (s *orderedQueues) leave(w *queueWaiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !w.passed {
+	if !w.mayProceed {
 		isLeaving := func(other *queueWaiter) bool { return other == w }
 		w.queue.waitingOrdered = slices.DeleteFunc(w.queue.waitingOrdered, isLeaving)
 		w.queue.waitingOrdinary = slices.DeleteFunc(w.queue.waitingOrdinary, isLeaving)
 	}
 
-	return w.passed
+	return w.mayProceed
 }
 
 // first returns the next call for the goroutine that runs a queue. If it returns false, that goroutine must end.
@@ -295,7 +295,7 @@ func (s *orderedQueues) first(q *orderedQueue) (orderedCall, bool) {
 	defer s.mu.Unlock()
 
 	if q.state != queueOpen {
-		q.hasWorker = false
+		q.hasGoroutine = false
 		return orderedCall{}, false
 	}
 
@@ -395,12 +395,12 @@ func (s *orderedQueues) advance(q *orderedQueue) {
 
 	for len(q.waitingOrdered) > 0 && s.hasCapacity(q, q.waitingOrdered[0].call, 1) {
 		s.push(q, q.waitingOrdered[0].call)
-		q.waitingOrdered[0].pass()
+		q.waitingOrdered[0].release()
 		q.waitingOrdered = slices.Delete(q.waitingOrdered, 0, 1)
 	}
 
 	for len(q.waitingOrdinary) > 0 && q.waitingOrdinary[0].endedTarget <= q.endedCount {
-		q.waitingOrdinary[0].pass()
+		q.waitingOrdinary[0].release()
 		q.waitingOrdinary = slices.Delete(q.waitingOrdinary, 0, 1)
 	}
 

@@ -13,7 +13,8 @@ import (
 // inParallel. Any use of the turn's context then comes from one of the parallel functions, which neither yield the turn nor
 // take it back. The flag is on the turn and not in a context, because a function may use the context of the enclosing method.
 
-// errStateInParallel matches wire.ErrUnsupported, so that a durable call is stored by the grain that it is addressed to.
+// errStateInParallel matches wire.ErrUnsupported, which makes package wire store a parallel function's durable call at the called
+// grain, instead of at the calling grain.
 var errStateInParallel = fmt.Errorf("a function of grains.Parallel cannot use the state of the grain that runs it. "+
 	"Begin the transaction first, use the state in it, and call Parallel inside it for the calls: %w", wire.ErrUnsupported)
 

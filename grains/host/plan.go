@@ -209,8 +209,8 @@ type planPart struct {
 }
 
 // Enter implements Planner. It enters the plan queues on this silo first, and then those of the other silos in parallel.
-// participants names one grain of each other silo, through which that silo learns how the attempt ends. The reply is late if any
-// part is late.
+// participants names one grain of each other silo, through which that silo learns how the attempt ends. reply.Late is set if the
+// attempt is late on any silo.
 func (p *planner) Enter(ctx context.Context, holder commit.Holder) (participants []commit.Participant, reply link.PlanReply, err error) {
 	p.activation.gate.lock()
 	p.activation.gate.noteTransaction(holder) // it will wait for the older transactions in the queue, so a move must admit them

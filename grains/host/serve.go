@@ -97,7 +97,7 @@ func serveAndEncode(ctx context.Context, h *Host, s *callBuffers, size int, clie
 	var reply *link.CallReply
 	var refused error
 
-	// The first branch is empty, because reply is the refusal then.
+	// If the id is refused, reply holds the refusal, and there is nothing more to do.
 	reply = h.refuseForeignID(ctx, req, client)
 	if reply != nil {
 	} else if req.OneWay && req.Block.IsPlain() {
@@ -290,13 +290,13 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, onAdmitted func()) (_ 
 		}
 	}
 
-	// subject is the method that the rules are checked for. For a call that sets a reminder or stores a durable call, that is the
+	// checkedMethod is the method that the rules are checked for. For a call that sets a reminder or stores a durable call, that is the
 	// method which would run later.
-	subject, err := kind.Grain().Subject(method, req.Args)
+	checkedMethod, err := kind.Grain().Subject(method, req.Args)
 	if err != nil {
 		return refuse(link.StatusNoMethod, err.Error()), nil
 	}
-	if reply, refused := h.authorize(ctx, req, kind, method, subject); reply != nil || refused != nil {
+	if reply, refused := h.authorize(ctx, req, kind, method, checkedMethod); reply != nil || refused != nil {
 		return reply, refused
 	}
 	if reply, refused := h.authorizeStored(ctx, req, kind, method); reply != nil || refused != nil {

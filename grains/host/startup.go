@@ -217,13 +217,13 @@ func (a *activation) startInstance(ctx context.Context, impl any, saved []wire.S
 	}
 
 	// The grain's previous silo may have sent the grain's in-memory state (handover.go).
-	memory, sent := a.host.handovers.take(a.id(), a.token)
+	inMemoryState, sent := a.host.handovers.take(a.id(), a.token)
 	receiver, takesOver := impl.(grains.HandsOver)
 	if !sent || !takesOver {
 		return impl, nil
 	}
 
-	err := a.guard("TakeOver", func() error { return receiver.TakeOver(ctx, memory) })
+	err := a.guard("TakeOver", func() error { return receiver.TakeOver(ctx, inMemoryState) })
 	if err == nil || ctx.Err() != nil {
 		return impl, err
 	}

@@ -32,8 +32,8 @@ const (
 
 // snapshotReads is what an attempt has read here without a lock.
 type snapshotReads struct {
-	firsts commit.Firsts
-	cache  map[commit.StateKey]commit.Loaded
+	firstReads commit.Firsts
+	cache      map[commit.StateKey]commit.Loaded
 }
 
 // holderOf returns the commit.Holder that represents an attempt to turnstiles. holdsTurn is true if the attempt keeps another
@@ -136,7 +136,7 @@ func (p *attemptTable) admit(id commit.Attempt, key commit.StateKey, v commit.Lo
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.snapshotReadsOf(id)
-	return l != nil && l.firsts.Admit(key, v)
+	return l != nil && l.firstReads.Admit(key, v)
 }
 
 // snapshotReadsOf returns what an attempt has read here without a lock, or nil if the attempt is over. p.mu is held.

@@ -26,9 +26,9 @@ type (
 
 // counts are the counters of Stats that no limit depends on.
 type counts struct {
-	waiting                 atomic.Int64
-	expired                 atomic.Uint64
-	idle, memory, requested atomic.Uint64
+	waiting                         atomic.Int64
+	expired                         atomic.Uint64
+	idle, memoryPressure, requested atomic.Uint64
 }
 
 // Stats returns the current statistics. It looks at each shard of the table, but at no activation.
@@ -38,7 +38,7 @@ func (h *Host) Stats() Stats {
 	s := Stats{
 		Calls: l.calls.Load(), Waiting: c.waiting.Load(), Bytes: l.bytes.Load(),
 		Refused:   Refused{Grain: l.refusedAtGrain.Load(), Calls: l.refusedAtSilo.Load(), Bytes: l.refusedForBytes.Load(), Expired: c.expired.Load()},
-		Collected: Collected{Idle: c.idle.Load(), Memory: c.memory.Load(), Requested: c.requested.Load()},
+		Collected: Collected{Idle: c.idle.Load(), Memory: c.memoryPressure.Load(), Requested: c.requested.Load()},
 	}
 
 	for i := range h.table.shards {

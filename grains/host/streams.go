@@ -10,25 +10,25 @@ import (
 
 // A method that returns an iterator runs on a goroutine of its own, in the turns of the calls that ask for elements. wire.Streams
 // implements that, and this file has the methods that it needs from the activation. The gate keeps the open iterators, so an
-// activation with an open iterator is not idle. "Stream" in this file means an open iterator, not a stream of events.
+// activation with an open iterator is not idle. "Stream" in exported names means an open iterator, not a stream of events.
 //
 // A pull is a call that asks for elements. If its reply is sent while the method is still running, wire.Streams calls Keep. The
 // turn then outlasts the call, until the method blocks in yield (turn.holdCount; see activation.leave). Further pulls take no
-// turn meanwhile (joinsStream), because they would wait for the very method that they read from.
+// turn meanwhile (joinsIterator), because they would wait for the very method that they read from.
 
 // Streams implements wire.StreamHost.
 func (a *activation) Streams() *wire.Streams {
 	a.host.Meter.pin(a)
 
-	return a.gate.openStreams(func() *wire.Streams {
+	return a.gate.openIterators(func() *wire.Streams {
 		streams := wire.NewStreams(a.host.ReaderPause, a.endUnread)
 		streams.Room = &a.host.streams // the silo's capacity for open iterators
 		return streams
 	})
 }
 
-// openStreams returns the activation's streams, which it creates if there are none.
-func (g *gate) openStreams(create func() *wire.Streams) *wire.Streams {
+// openIterators returns the activation's set of open iterators, which it creates if there is none.
+func (g *gate) openIterators(create func() *wire.Streams) *wire.Streams {
 	g.lock()
 	defer g.unlock()
 
@@ -39,11 +39,11 @@ func (g *gate) openStreams(create func() *wire.Streams) *wire.Streams {
 	return g.streams
 }
 
-// hasOpenStreams reports whether any stream is open. mu is held, and the gate has its busyState.
-func (g *gate) hasOpenStreams() bool { return g.streams != nil && g.streams.Open() > 0 }
+// hasOpenIterators reports whether any iterator is open. mu is held, and the gate has its busyState.
+func (g *gate) hasOpenIterators() bool { return g.streams != nil && g.streams.Open() > 0 }
 
-// endStreams ends all streams, after the last turn.
-func (g *gate) endStreams() {
+// endIterators ends all iterators, after the last turn.
+func (g *gate) endIterators() {
 	g.lock()
 	streams := g.streams
 	g.streams = nil
@@ -63,7 +63,7 @@ func (h *Host) EndStreamsWhere(matches func(principal string) bool) {
 	}
 }
 
-// EndStreamsOf ends the streams that a principal reads. Otherwise its client would resume them in its next session.
+// EndStreamsOf ends the iterators that a principal reads. Otherwise its client would resume them in its next session.
 func (h *Host) EndStreamsOf(principal string) {
 	for _, a := range h.table.all() {
 		a.gate.lock()
@@ -76,18 +76,18 @@ func (h *Host) EndStreamsOf(principal string) {
 	}
 }
 
-// endUnread takes a turn to end the streams whose readers have paused for too long. If it gets no turn, it is called again.
+// endUnread takes a turn to end the iterators whose readers have paused for too long. If it gets no turn, it is called again.
 func (a *activation) endUnread() {
-	_, _ = a.run(a.host.lifeCtx, &request{method: hostMethod, name: "the end of an iterator", runner: streamExpiry{a}, internal: true})
+	_, _ = a.run(a.host.lifeCtx, &request{method: hostMethod, name: "the end of an iterator", runner: iteratorExpiry{a}, internal: true})
 }
 
 // hostMethod is a placeholder for the method when the host itself takes a turn.
 var hostMethod = namedMethod("")
 
-// streamExpiry is the runner of endUnread.
-type streamExpiry struct{ a *activation }
+// iteratorExpiry is the runner of endUnread.
+type iteratorExpiry struct{ a *activation }
 
-func (u streamExpiry) Run(ctx context.Context, _ any) error {
+func (u iteratorExpiry) Run(ctx context.Context, _ any) error {
 	u.a.Streams().Expire(ctx)
 	return nil
 }
@@ -151,9 +151,9 @@ func (a *activation) Keep(ctx context.Context, onFenced func(reason error)) (rel
 	}
 }
 
-// joinsStream reports whether a call of a stream needs no turn: either the method is running in a turn that it has kept, or the
-// elements are already available.
-func (g *gate) joinsStream(t *turn, r *request) bool {
+// joinsIterator reports whether a call that reads an iterator needs no turn: either the method is running in a turn that it has
+// kept, or the elements are already available.
+func (g *gate) joinsIterator(t *turn, r *request) bool {
 	joiner, ok := r.runner.(interface{ Joins(*wire.Streams) bool })
 	if !ok || r.branch != nil {
 		return false
@@ -176,7 +176,7 @@ func (g *gate) joinsStream(t *turn, r *request) bool {
 	return true
 }
 
-// Joins reports whether the call can join an open stream without a turn. joinsStream calls it.
+// Joins reports whether the call can join an open iterator without a turn. joinsIterator calls it.
 func (s *encodedCall) Joins(streams *wire.Streams) bool {
 	m, ok := s.method.(interface {
 		Joins(streams *wire.Streams, args []byte) bool

@@ -63,7 +63,7 @@ const (
 	inParallel               // its method waits in grains.Parallel, outside of transactions; see parallel.go
 	inTransaction            // a transaction has begun in it, and has not returned; see gate.beginTransaction
 	heldByIterator           // its method continues after its call is answered; see Keep
-	waitsConcurrently        // several goroutines have given it up at the same time
+	waitsConcurrently        // several goroutines have yielded it at the same time
 	sharesBranch             // it serves a local call in a transaction
 	isTimed                  // it has a stopwatch
 	hasChanged               // see wire.Changed

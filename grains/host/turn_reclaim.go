@@ -19,7 +19,7 @@ import (
 // The method keeps the turn if another turn waits for the call. A method that took the turn meanwhile could call that waiting
 // grain, and then neither could continue. No chain of calls would show that cycle.
 func mayReleaseTurn(kind *wire.GrainKind, r *request) bool {
-	if r.callerTurn != nil || len(r.chain) > 0 || r.callerGrant.Kind != "" { // A grain's call with another context has no chain.
+	if r.callerTurn != nil || len(r.chain) > 0 || r.callerGrant.Kind != "" { // A grain's call has no chain unless it uses its turn's context.
 		return false
 	}
 	if r.internal || r.traits.Stream || wire.IsAboutReminders(r.method) || !tuning.Get().LendTurn {

@@ -22,7 +22,8 @@ import (
 //     So the silo compares the two afterwards, and stops storing the replies of a method for which they have differed.
 
 // maxUsedAttempts is how many attempts the transactions of one turn may make under the call's id before they stop getting that
-// id. It is far below the number of attempts under that id that are aborted when the call is retried.
+// id. A retry of the call aborts the first 65,536 attempts under that id (attemptsPerExecution in txn/host), and this limit is
+// far below that.
 const maxUsedAttempts = 1 << 12
 
 // Ending is how a transaction has ended.
@@ -43,7 +44,8 @@ type EndingRecorder interface {
 	Ended(e *Ending)
 }
 
-// RootOf returns the root of a transaction that is begun under ctx without an Opener. It is at most a part of a call.
+// RootOf returns the root of a transaction that is begun under ctx without an Opener. The transaction may belong to an external
+// call, but never gets that call's id.
 func RootOf(ctx context.Context) Root {
 	t := turnOf(ctx)
 	if t == nil {

@@ -126,9 +126,9 @@ func (g *grain) HandOver(context.Context) ([]byte, error) {
 	return nil, nil
 }
 
-func (g *grain) TakeOver(_ context.Context, memory []byte) error {
+func (g *grain) TakeOver(_ context.Context, inMemoryState []byte) error {
 	if g.world.onTakeOver != nil {
-		return g.world.onTakeOver(g, memory)
+		return g.world.onTakeOver(g, inMemoryState)
 	}
 	return nil
 }

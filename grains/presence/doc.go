@@ -18,14 +18,14 @@
 //     do with the default.
 //   - A room can have up to 256 values and 1,024 watchers. A removed value counts for 15 more seconds. Once half of a
 //     room's values or watchers are taken, the sessions of each principal are limited to four.
-//   - The sessions of one principal can show up to 4,096 values per family and silo. A member that exceeds a limit
+//   - The sessions of one principal can publish up to 4,096 values per family and silo. A member that exceeds a limit
 //     retries.
 //   - A change costs one call per watcher. A watch waits for up to 5 seconds, which metrics report as the duration of a
 //     call.
 //
 // # Permissions
 //
-// rules.Read allows seeing the others, and rules.Show allows showing a value. Its Which predicate sees the value.
+// rules.Read allows seeing the others, and rules.Show allows publishing a value. Its Which predicate sees the value.
 // Config.Authorize is asked about the methods Show, Hide and Watch. AuthorizeRead is asked about Watch too, with the room as its
 // Variable. Each call is checked, and counts against the quotas. So a user who loses a permission gets at most one more response,
 // even after Silo.Recheck.
@@ -43,8 +43,8 @@
 //	Hide   member, number
 //	Watch  member, after           waits for changes after a version, at first 0
 //
-// Watch returns version, peers, and the ids that are gone. If it also returns whole, peers is the complete list, and
-// all other members are gone.
+// The reply of Watch has the fields version, peers, and gone, which lists the ids of the members that have left or hidden their
+// values. If the field whole is true, peers is the complete list, and all other members are gone.
 package presence
 
 // For maintainers: presence.go has the declarations, kind.go the three methods and their messages, member.go the caller's side,
@@ -52,7 +52,7 @@ package presence
 //
 // # Terms
 //
-// A member is one participant in a room, from Enter to Leave. It shows a value, and watches the values of the others. A peer here
-// is another member as a watcher sees it. A room's version counts its changes. The message types are showRequest (the argument of
-// Show and Hide), watchRequest (the argument of Watch) and roomUpdate (the reply of Watch). A session is a connection through
-// Silo.Edges or Silo.API.
+// A member is one participant in a room, from Enter to Leave. It publishes a value (the method Show), and watches the values of
+// the others. A peer here is another member as a watcher sees it. A room's version counts its changes. The message types are
+// showRequest (the argument of Show and Hide), watchRequest (the argument of Watch) and roomUpdate (the reply of Watch). A
+// session is a connection through Silo.Edges or Silo.API.

@@ -87,7 +87,7 @@ func kindOf[V any](name string, codec wire.Codec[V]) wire.Kind {
 		return wire.NewPresenceKind(name, nil, codec)
 	}
 
-	shared := &sharedState{recode: func(b []byte) ([]byte, error) {
+	shared := &sharedState{reencode: func(b []byte) ([]byte, error) {
 		v, err := codec.Decode(b)
 		if err != nil {
 			return nil, err

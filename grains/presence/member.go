@@ -29,7 +29,7 @@ const (
 // ErrLeft is the error of [Member.Set] after the member has left.
 var ErrLeft = errors.New("the member has left the room. Enter it again")
 
-// Peer is what another member shows.
+// Peer is another member, with the value that it has published.
 type Peer[V any] struct {
 	// ID stays the same from Enter to Leave. A principal with two devices is two peers.
 	ID string
@@ -49,7 +49,7 @@ type Member[V any] struct {
 	done    chan struct{} // closed when run has returned
 
 	mu    sync.Mutex
-	value []byte // nil if the member shows nothing
+	value []byte // nil if the member publishes no value
 	err   error
 }
 
@@ -77,7 +77,7 @@ func enter[V any](ctx context.Context, p variable.Place, name, key string) (*Mem
 	return m, nil
 }
 
-// Set shows a value in place of the previous one. It does not block: the newest value is sent when a silo can be reached, and
+// Set publishes a value in place of the previous one. It does not block: the newest value is sent when a silo can be reached, and
 // [Member.Err] reports a refusal. The error is grains.ErrTooLarge or [ErrLeft].
 func (m *Member[V]) Set(v V) error {
 	if m.lifeCtx.Err() != nil {
@@ -127,12 +127,12 @@ func (m *Member[V]) wake() {
 func (m *Member[V]) run() {
 	defer close(m.done)
 
-	s, mayBeShown := showRequest{Member: m.id}, false // mayBeShown: the room may have a value, so a Hide is needed
+	s, mayBePublished := showRequest{Member: m.id}, false // mayBePublished: the room may have a value, so a Hide is needed
 	send := func(ctx context.Context, timeout time.Duration) (err error) {
 		method := &show
 		if s.Value == nil {
 			method = &hide
-			if !mayBeShown {
+			if !mayBePublished {
 				return nil
 			}
 		}
@@ -142,7 +142,7 @@ func (m *Member[V]) run() {
 
 		s.Number++
 		_, err = wire.Call(ctx, m.room, method, s)
-		mayBeShown = s.Value != nil || isTransient(err)
+		mayBePublished = s.Value != nil || isTransient(err)
 
 		return err
 	}
@@ -198,23 +198,23 @@ func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 		peers := map[string]Peer[V]{}
 		after := uint64(0)
 		for first := true; ; first = false {
-			n, err := m.fetch(ctx, after)
+			update, err := m.fetch(ctx, after)
 			delay := minInterval
 			switch {
 			case ctx.Err() != nil || m.lifeCtx.Err() != nil:
 				return
 			case isTransient(err), errors.As(err, new(*wire.RemoteError)): // The only error of the method is errTooManyWatchers.
-				n = roomUpdate{Whole: true}
+				update = roomUpdate{Whole: true}
 				delay = retryDelay
 			case err != nil:
 				yield(nil, err)
 				return
-			case n.Whole: // The room may be a new activation.
+			case update.Whole: // The room may be a new activation.
 				m.wake()
 			}
 
-			after = n.Version
-			if changed := m.apply(peers, n); (changed || first) && !yield(sortedByID(peers), nil) {
+			after = update.Version
+			if changed := m.apply(peers, update); (changed || first) && !yield(sortedByID(peers), nil) {
 				return
 			}
 
@@ -229,17 +229,17 @@ func (m *Member[V]) fetch(ctx context.Context, after uint64) (roomUpdate, error)
 	return wire.Call(ctx, m.room, &watch, watchRequest{m.id, after})
 }
 
-func (m *Member[V]) apply(peers map[string]Peer[V], n roomUpdate) (changed bool) {
+func (m *Member[V]) apply(peers map[string]Peer[V], update roomUpdate) (changed bool) {
 	previousCount := len(peers)
-	if n.Whole {
+	if update.Whole {
 		clear(peers)
 	}
 
-	for _, id := range n.Gone {
+	for _, id := range update.Gone {
 		delete(peers, id)
 	}
 
-	for _, p := range n.Peers {
+	for _, p := range update.Peers {
 		if v, err := m.codec.Decode(p.Value); err == nil {
 			peers[p.ID] = Peer[V]{p.ID, p.Principal, v}
 		} else { // A newer build than this one may have wider integers.
@@ -247,7 +247,7 @@ func (m *Member[V]) apply(peers map[string]Peer[V], n roomUpdate) (changed bool)
 		}
 	}
 
-	return len(n.Peers) > 0 || len(peers) != previousCount
+	return len(update.Peers) > 0 || len(peers) != previousCount
 }
 
 func sortedByID[V any](peers map[string]Peer[V]) (all []Peer[V]) {

@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Room is a declared room. Each member shows at most one value of the struct type V.
+// Room is a declared room. Each member publishes at most one value of the struct type V.
 type Room[V any] struct{ name string }
 
 // Of declares a room. The name is unique in the cluster: up to 64 letters, digits, hyphens and underscores.

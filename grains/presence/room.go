@@ -16,13 +16,13 @@ import (
 
 // This file is the grain of a room. It keeps an entry for each member, in memory only. Each change raises the room's version, and
 // Watch returns the entries that have changed since the watcher's version, or waits for a change. A value that is not renewed is
-// emptied, and its entry is removed later. All methods are readonly and run concurrently, so room.mu guards the state. The type
-// roomUpdate (kind.go) is the reply of Watch.
+// removed, and its entry remains as a tombstone for a while. All methods are readonly and run concurrently, so room.mu guards the
+// state. The type roomUpdate (kind.go) is the reply of Watch.
 
 const (
 	// renewInterval is how often a member renews its value, and how long a watch waits.
 	renewInterval = 5 * time.Second
-	// valueLifetime is how long a value lasts if it is not renewed. Its empty entry then lasts for the same time.
+	// valueLifetime is how long a value lasts if it is not renewed. Its tombstone then lasts for the same time.
 	valueLifetime = 3 * renewInterval
 
 	maxValue    = 2 << 10 // in bytes, so that a full room fits in one message
@@ -65,16 +65,16 @@ func (t *principalCounts) add(principal string, n int) {
 	}
 }
 
-// admits reports whether origin may have one more entry or watcher, out of limit in total. Sessions get the second half only
-// while their principal has fewer than fairShare.
+// admits reports whether origin may have one more entry or watcher, out of limit in total. Once half of limit is taken, a session
+// is admitted only while its principal has fewer than fairShare.
 func (t *principalCounts) admits(origin wire.Origin, limit int) bool {
 	return t.total < limit && (t.total < limit/2 || !origin.Session || t.byPrincipal[origin.Principal] < fairShare)
 }
 
 // sharedState is the state that the rooms of one kind share.
 type sharedState struct {
-	// recode validates a value by decoding and encoding it. That drops any part of it that the rules have not seen.
-	recode func([]byte) ([]byte, error)
+	// reencode validates a value by decoding and encoding it. That drops any part of it that the rules have not seen.
+	reencode func([]byte) ([]byte, error)
 
 	mu                sync.Mutex // taken after room.mu
 	entriesInAllRooms principalCounts
@@ -84,7 +84,7 @@ func (s *sharedState) newRoom(*wire.Grain) *room {
 	// Each activation begins at a random version, so it can tell another activation's versions from its own. Versions stay below
 	// 2^53, so JavaScript holds them exactly.
 	first := 1 + rand.Uint64N(1<<52)
-	return &room{shared: s, entries: map[string]*memberEntry{}, version: first, horizon: first, changed: make(chan struct{})}
+	return &room{shared: s, entries: map[string]*memberEntry{}, version: first, purgedVersion: first, changed: make(chan struct{})}
 }
 
 func (s *sharedState) acquireEntry(origin wire.Origin) bool {
@@ -114,7 +114,7 @@ type room struct {
 	entries              map[string]*memberEntry // by ID
 	entryCount, watchers principalCounts
 	version              uint64
-	horizon              uint64        // the newest version of a removed entry; a watcher with an older version may have missed it, and gets the whole room
+	purgedVersion        uint64        // the newest version of a removed entry; a watcher with an older version may have missed it, and gets the whole room
 	changed              chan struct{} // closed at the next version
 }
 
@@ -138,7 +138,7 @@ func (r *room) show(ctx context.Context, s showRequest) (err error) {
 		return err
 	}
 
-	s.Value, err = r.shared.recode(s.Value)
+	s.Value, err = r.shared.reencode(s.Value)
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (r *room) show(ctx context.Context, s showRequest) (err error) {
 
 func (r *room) hide(ctx context.Context, s showRequest) error {
 	s.Value = nil
-	_ = r.put(wire.OriginOf(ctx), s) // A member that gets no entry shows nothing.
+	_ = r.put(wire.OriginOf(ctx), s) // A member that gets no entry has no value to remove.
 	return nil
 }
 
@@ -212,7 +212,7 @@ func (r *room) expireIn(d time.Duration, entry *memberEntry) {
 			r.expireIn(valueLifetime, entry)
 		default:
 			delete(r.entries, entry.ID)
-			r.horizon = max(r.horizon, entry.version)
+			r.purgedVersion = max(r.purgedVersion, entry.version)
 			r.entryCount.add(entry.Principal, -1)
 			r.shared.releaseEntry(entry.Principal)
 		}
@@ -242,9 +242,9 @@ func (r *room) watch(ctx context.Context, w watchRequest) (roomUpdate, error) {
 	defer r.watchers.add(origin.Principal, -1)
 
 	for {
-		n := r.changesSince(w.After, ownID)
-		if n.Whole || len(n.Peers)+len(n.Gone) > 0 || !r.await(ctx) {
-			return n, nil
+		update := r.changesSince(w.After, ownID)
+		if update.Whole || len(update.Peers)+len(update.Gone) > 0 || !r.await(ctx) {
+			return update, nil
 		}
 	}
 }
@@ -261,16 +261,16 @@ func (r *room) await(ctx context.Context) bool {
 // changesSince returns the changes after a version, except those of the member ownID; r.mu is held. It returns the whole room for
 // a version that is too old, or that belongs to another activation.
 func (r *room) changesSince(version uint64, ownID string) roomUpdate {
-	n := roomUpdate{Version: r.version, Whole: version < r.horizon || version > r.version}
+	update := roomUpdate{Version: r.version, Whole: version < r.purgedVersion || version > r.version}
 	for id, entry := range r.entries {
 		switch {
-		case id == ownID, !n.Whole && entry.version <= version:
+		case id == ownID, !update.Whole && entry.version <= version:
 		case entry.Value != nil:
-			n.Peers = append(n.Peers, entry.peer)
-		case !n.Whole:
-			n.Gone = append(n.Gone, id)
+			update.Peers = append(update.Peers, entry.peer)
+		case !update.Whole:
+			update.Gone = append(update.Gone, id)
 		}
 	}
 
-	return n
+	return update
 }

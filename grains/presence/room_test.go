@@ -19,7 +19,7 @@ func as(principal any) context.Context {
 func TestSeatsAreBoundedAndFreed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		all := &sharedState{recode: func(b []byte) ([]byte, error) { return b, nil }}
+		all := &sharedState{reencode: func(b []byte) ([]byte, error) { return b, nil }}
 		fill := func(r *room, principal any) (n int) {
 			for n <= maxEntries && r.show(as(principal), showRequest{Member: fmt.Sprint(n), Value: make([]byte, maxValue)}) == nil {
 				n++
