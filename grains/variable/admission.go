@@ -155,7 +155,7 @@ func (t *typedLattice[L, O]) AdmitBlock(ops [][]byte) (err error) {
 		return nil
 	}
 
-	var names wire.ChangeNames
+	var opIDs wire.ChangeNames
 	var own []byte
 	lastDots := map[uint64]uint64{} // the last dot of each operation, by the operation's id (wire.ChangeNames)
 	for i, op := range ops {
@@ -165,12 +165,12 @@ func (t *typedLattice[L, O]) AdmitBlock(ops [][]byte) (err error) {
 			}
 		}
 
-		name := names.Next(op)
-		lastDots[name] = name
-		if _, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, trialPast{empty, name}); err == nil {
+		opID := opIDs.Next(op)
+		lastDots[opID] = opID
+		if _, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, trialPast{empty, opID}); err == nil {
 			m, _ := t.minter(crdt.BlockActor, newOwn) // it was just encoded
 			own = newOwn
-			lastDots[name] = max(name, m.Next)
+			lastDots[opID] = max(opID, m.Next)
 		}
 	}
 

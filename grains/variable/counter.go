@@ -85,8 +85,8 @@ func newCounterLattice() *counterLattice {
 // of its additions and subtractions. A full row clips the amount. With source.exact that is an error instead.
 func effectWithRow[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
 	return func(op O, actor crdt.Actor, own []byte, source origin) (delta L, _ []byte, err error) {
-		if source.naming != nil {
-			source.naming.Found.Rows = true // tells the caller that this change of a device adds to a row
+		if source.dotMapping != nil {
+			source.dotMapping.Found.Rows = true // tells the caller that this change of a device adds to a row
 		}
 
 		var row crdt.CounterRow

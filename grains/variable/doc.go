@@ -144,8 +144,8 @@
 // A replica compares each write of a device or of a client's session with its state, so that one writer cannot make the writes of
 // others fail or vanish. A device finds its refused changes in Node.Refused.
 //
-//   - An amount of up to 2²⁴, about 16 million, is accepted if the counter has enough capacity left and its value stays within
-//     the type. It takes 200 billion other writes to use up that capacity.
+//   - A write that changes a counter by an amount of up to 2²⁴, about 16 million, is accepted if the counter has enough capacity
+//     left and its value stays within the type. It takes 200 billion other writes to use up that capacity.
 //   - An amount above 2²⁴ must leave a capacity of 2⁵⁷ for each of its bits. A counter accepts only a few amounts near 2⁵⁶ in two
 //     minutes. So it takes 100 million writes before an amount of a billion is rejected. No amount may be above 2⁵⁶.
 //   - A timestamp that is more than a second ahead is clamped to that bound.
@@ -182,7 +182,7 @@ package variable
 //
 // This package implements both sides of a variable, and does no I/O of its own.
 //
-//   - The caller's side is a handle. It encodes an operation or a question, and passes it to the wire.Engine of its place.
+//   - The caller's side is a handle. It encodes an operation or a partial read, and passes it to the wire.Engine of its place.
 //   - The replica's side is a wire.Lattice, which puts the type's codecs and operations behind an interface that uses only bytes.
 //     Generated code creates it by calling SetKind and similar functions. Package host, the ledger and devices call it.
 //     lattice.go implements it for all types.
@@ -197,7 +197,7 @@ package variable
 //     committed in between. So the operation is rebased: it also observes their changes (origin.past). If that
 //     is not possible, the operation fails with wire.ErrMissed, and has to be prepared again.
 //   - A device prepares a write, and applies it at once under its own actor id. The ledger later applies the write under the
-//     ledger's actor id, and translates the dots that the write has observed (origin.naming).
+//     ledger's actor id, and translates the dots that the write has observed (origin.dotMapping).
 //
 // The struct typedLattice is the lattice of every type. A constructor fills in its codecs (states, ops), the steps of a write
 // (operations), and the function hasContent. The other fields are optional. An object's method state returns the CRDT inside it.
@@ -216,18 +216,18 @@ package variable
 //     it, so that they have the same effect in every build. A state's method Encoded returns some or all of its elements in this
 //     form.
 //
-// In a build that lacks a field, one element can match several stored elements. So the removals and questions of a build carry
-// its mask (mask.go). withMask appends the mask to a list of removals, and splitMask separates it again. searchKeys selects the
-// part of a state to search, matcher finds the stored elements there that match the caller's, and expandRemovals adds them to the
-// list of removals.
+// In a build that lacks a field, one element can match several stored elements. So the removals and partial reads of a build
+// carry its mask (mask.go). withMask appends the mask to a list of removals, and splitMask separates it again. searchKeys selects
+// the part of a state to search, matcher finds the stored elements there that match the caller's, and expandRemovals adds them to
+// the list of removals.
 //
 // The files are organized as follows:
 //
 //	declarations, handles   variable.go, of.go, handles.go, and a file for each of set, map, register, counters, text, list
 //	typed to encoded        encoding.go, the files *_engine.go, values.go, mask.go
 //	merging by field        map_update.go, map_patch.go, map_record.go, map_refused.go
-//	the replica's side      lattice.go, operations.go, draft_lattice.go, admission.go, naming.go, restamp.go
-//	reads                   question.go, watch.go, watch_handles.go, await.go, consistency.go
+//	the replica's side      lattice.go, operations.go, draft_lattice.go, admission.go, device_ops.go, restamp.go
+//	reads                   partial_read.go, watch.go, watch_handles.go, await.go, consistency.go
 //	texts and lists         sequence.go, id_allocator.go, editor.go
 //	for hooks and rules     authorize.go, authorize_edits.go
 //	for package dataflow    feed.go, assign.go, move.go, move_targets.go
@@ -246,7 +246,7 @@ package variable
 //   - A record of a map with MergeFields is the struct under one key, whose fields merge separately. It is unrelated to the own
 //     record.
 //   - A trial run decodes or applies an operation only to inspect it, and discards the result.
-//   - Functions whose names begin with put or take encode and decode a struct. They are generated, in format_gen.go.
+//   - Functions whose names begin with put or consume encode and decode a struct. They are generated, in format_gen.go.
 //   - A hook is the function Config.Authorize. Like a rule, it decides whether a client or a device may make a write.
 //   - A dot identifies one addition by an actor and a counter. A state's context (crdt.Context) contains all dots that the state
 //     has seen. A dot that is in the context but belongs to no element has been removed. So a removal lists the dots that it has
@@ -265,16 +265,15 @@ package variable
 //     field base.engine is something else: the wire.Engine of a place.
 //   - An encoding is an element, a key or a value as this build encodes it.
 //   - A mask lists the fields of an element that a build knows.
-//   - A question (wire.Question) is a small read that a replica answers instead of sending its state.
+//   - A partial read (wire.Question) asks a replica for a single fact, which it sends instead of its state.
 //   - A probe is an insertion of one placeholder. It tells a writer where in a text or list its insertion attaches.
 //   - A novelty is the part of a delta that was new to a state.
 //   - The past of an operation (wire.Past) is the changes that other transactions made to the variable before the operation takes
 //     effect.
-//   - A naming (crdt.Naming) determines which ids the dots of a device's change get when the change takes effect.
+//   - A dot mapping (crdt.Naming) determines which ids the dots of a device's change get when the change takes effect.
 //   - A move is dataflow.Move, which transfers the changes of an old variable to a new one.
 //   - In texts and lists, each character or element has a position (crdt.Placement), which is attached to a parent position. A
-//     run (crdt.Run) is a range of consecutive ids. A shape (crdt.Shape) lists the positions, contents and deleted ids of an
-//     edit. The writer's id allocator (crdt.Pen) assigns the ids, and its signature in the edit proves that the writer may use
-//     them.
+//     run (crdt.Run) is a range of consecutive ids. A crdt.Shape lists the positions, contents and deleted ids of an edit. The
+//     writer's id allocator (crdt.Pen) assigns the ids, and its signature in the edit proves that the writer may use them.
 //   - JoinTrace is a CRDT's Join that also reports the added and the removed items to callbacks.
 //   - Package meter counts the memory that untrusted bytes take, while a node decodes them in a trial run.

@@ -27,7 +27,7 @@ type draftEngine interface {
 	join(ctx context.Context, h base, delta any) error
 	// edit changes a text or a list without copying its state: see edit in sequence.go.
 	edit(ctx context.Context, h base, prepare draftChange) error
-	watch(ctx context.Context, h base, at *Cursor) iter.Seq2[any, error]
+	watch(ctx context.Context, h base, cursor *Cursor) iter.Seq2[any, error]
 	covers(h base, least any) Condition
 }
 

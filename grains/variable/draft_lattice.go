@@ -40,7 +40,7 @@ func newDraftLattice[L crdt.Lattice[L]](codec wire.Codec[L]) *draftLattice[L] {
 			// crdt.Effect closes the gaps in the actor's dots with each change, unless it is told to leave them. Devices leave
 			// them. Replicas close them later, from the state (closeGaps). A ledger with silos of release 0.1 passes no
 			// wire.Past, and must produce the same deltas as those silos do.
-			if source.past == nil && source.naming == nil || actor.OnDevice() {
+			if source.past == nil && source.dotMapping == nil || actor.OnDevice() {
 				record.minter.LeaveGaps()
 			}
 

@@ -20,7 +20,7 @@ import (
 func (e *TextEditor) enqueueChunks(idAllocator *crdt.Pen, edit crdt.Shape[string]) {
 	_, signature := idAllocator.Take(0) // uses up no id
 	add := func(s crdt.Shape[string]) *batch {
-		chunk, _ := crdt.TextOf(s) // a part of a valid shape is valid
+		chunk, _ := crdt.TextOf(s) // a part of a valid crdt.Shape is valid
 		chunk = chunk.Signed(signature)
 		e.addToBatch(idAllocator, chunk, len(chunk.Append(nil)))
 		return e.unsent[len(e.unsent)-1]

@@ -39,8 +39,8 @@ func consumeStoredOwnRecord(b []byte, v *storedOwnRecord) (err error) {
 	return err
 }
 
-func putQuestionCall(b []byte, v *questionCall) []byte {
-	b = wire.AppendUint(b, 1, uint64(v.question))
+func putReadRequest(b []byte, v *readRequest) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.readCode))
 	for i := range v.arguments {
 		b = protowire.AppendBytes(append(b, 0x12), v.arguments[i])
 	}
@@ -52,7 +52,7 @@ func putQuestionCall(b []byte, v *questionCall) []byte {
 	return b
 }
 
-func consumeQuestionCall(b []byte, v *questionCall) (err error) {
+func consumeReadRequest(b []byte, v *readRequest) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -65,7 +65,7 @@ func consumeQuestionCall(b []byte, v *questionCall) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.question = question(raw)
+			v.readCode = readCode(raw)
 		case 2:
 			if v.arguments == nil {
 				n := 0

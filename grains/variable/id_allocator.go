@@ -63,14 +63,14 @@ func (t *typedLattice[L, O]) Sequences(op []byte) crdt.Findings {
 		return crdt.Findings{}
 	}
 
-	var naming crdt.Naming
+	var dotMapping crdt.Naming
 
 	// Actor ids from crdt.FirstOpening on belong to devices. This id is random, because a writer who knew it could craft an
 	// operation that fails only in the trial run.
 	trialActor := crdt.FirstOpening | crdt.Actor(newSeed()>>2)
-	if _, _, err := t.EffectAs(trialActor, nil, op, &naming); err != nil {
+	if _, _, err := t.EffectAs(trialActor, nil, op, &dotMapping); err != nil {
 		return crdt.Findings{}
 	}
 
-	return naming.Found
+	return dotMapping.Found
 }

@@ -34,11 +34,11 @@ type typedLattice[L crdt.Lattice[L], O any] struct {
 	hasContent func(L) bool
 	// operations prepares and applies the operations that ops has encoded.
 	operations operations[L]
-	// answers serves questions, the small reads that a replica answers without sending its state: see question.go. arguments is
-	// the codec of their arguments. Both may be nil.
+	// answers serves partial reads, which a replica answers without sending its state: see partial_read.go. arguments is the
+	// codec of their arguments. Both may be nil.
 	answers   answerFunc[L]
 	arguments any
-	// mask returns this build's mask for the elements or keys in questions. It may be nil. See mask.go.
+	// mask returns this build's mask for the elements or keys in partial reads. It may be nil. See mask.go.
 	mask func() string
 	// values is nil unless the type is a map, a register or a list.
 	values *wire.VariableValues
@@ -52,7 +52,7 @@ type typedLattice[L crdt.Lattice[L], O any] struct {
 	fields        []string
 	changedFields func(op []byte) []string
 	// closeGaps returns the delta that closes the gaps in an actor's dots: see crdt.CloseGaps. own is the actor's own
-	// record. It is nil for types that have no gaps.
+	// record. closeGaps is nil for types that have no gaps.
 	closeGaps func(state L, actor crdt.Actor, own []byte) (L, error)
 	// fastEffect is a fast path of Effect and EffectAfter for the most common operations, which builds no delta in memory. It may
 	// be nil.
@@ -63,12 +63,12 @@ type typedLattice[L crdt.Lattice[L], O any] struct {
 	decodeAll func(deltas [][]byte) (L, error)
 }
 
-// origin describes whether an operation comes from a transaction, from a device or from an ordinary caller. past and naming are
-// nil for an operation that a replica applies directly.
+// origin describes whether an operation comes from a transaction, from a device or from an ordinary caller. past and dotMapping
+// are nil for an operation that a replica applies directly.
 type origin struct {
-	past   wire.Past    // set for an operation of a transaction
-	naming *crdt.Naming // set for an operation of a device
-	exact  bool         // an amount that a counter's row cannot hold is an error, and is not clipped
+	past       wire.Past    // set for an operation of a transaction
+	dotMapping *crdt.Naming // set for an operation of a device
+	exact      bool         // an amount that a counter's row cannot hold is an error, and is not clipped
 }
 
 var (
@@ -106,7 +106,7 @@ var errRowFull = fmt.Errorf("the counter has no room left for the amount: use a 
 // EffectExactly implements wire.ExactLattice.
 func (t *typedLattice[L, O]) EffectExactly(actor crdt.Actor, own, op []byte, past wire.Past, n *crdt.Naming) (delta, newOwn []byte, err error) {
 	if n != nil {
-		return t.effectAs(actor, own, op, origin{naming: n, exact: true})
+		return t.effectAs(actor, own, op, origin{dotMapping: n, exact: true})
 	}
 	return t.effect(actor, own, op, origin{past: past, exact: true})
 }
@@ -176,9 +176,9 @@ func (t *typedLattice[L, O]) joinDeltas(deltas [][]byte) (all L, err error) {
 func (t *typedLattice[L, O]) With(state wire.Object, ops [][]byte) (wire.Object, error) {
 	o := &object[L, O]{t, state.(interface{ state() L }).state().Clone()}
 	var own []byte
-	var names wire.ChangeNames
+	var opIDs wire.ChangeNames
 	for _, op := range ops {
-		delta, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, trialPast{o, names.Next(op)})
+		delta, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, trialPast{o, opIDs.Next(op)})
 		if errors.As(err, new(*crdt.NoRights)) {
 			continue // own does not include the rights of transactions to a bounded counter; the ledger checks those at the commit
 		}
@@ -214,8 +214,8 @@ func (p trialPast) Before(uint64) ([]byte, bool)   { return nil, false }
 // Those dots were provisional, and m has to translate them. decode decodes a minter from an own record. Call done after the
 // effect.
 func (o origin) prepareMinter(m *crdt.Minter, decode func(own []byte) (crdt.Minter, error)) (done func()) {
-	if o.naming != nil {
-		return m.Name(o.naming)
+	if o.dotMapping != nil {
+		return m.Name(o.dotMapping)
 	}
 
 	if past := o.past; past != nil {
@@ -388,6 +388,6 @@ func decodeMinter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 // unchanged.
 func effectWithActor[L, O any](effect func(O, crdt.Actor, *crdt.Naming) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
 	return func(op O, actor crdt.Actor, own []byte, source origin) (L, []byte, error) {
-		return effect(op, actor, source.naming), own, nil
+		return effect(op, actor, source.dotMapping), own, nil
 	}
 }

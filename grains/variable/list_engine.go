@@ -49,7 +49,7 @@ type listDraftEngine[L anyList[L, encoding]] struct {
 }
 
 // newLattice creates the list's lattice, and connects d to it. toTyped and toStored convert a state to the handle's type and
-// back. The lattice answers only askListEnd, and no question (a read request, see question.go) that contains an index into the
+// back. The lattice answers only askListEnd, and no partial read (partial_read.go) that contains an index into the
 // list, because the replica's build may show different elements than the caller's.
 func (d *listDraftEngine[L]) newLattice(states wire.Codec[L], values *wire.VariableValues,
 	toTyped func(crdt.AnyList) any, toStored func(crdt.AnyList) L) *draftLattice[L] {
@@ -59,9 +59,9 @@ func (d *listDraftEngine[L]) newLattice(states wire.Codec[L], values *wire.Varia
 	l.handleEngine = d
 	l.toTyped = func(state L) any { return toTyped(state) }
 
-	l.answers = func(list L, q question, _ [][]byte, _ string) ([]byte, error) {
+	l.answers = func(list L, q readCode, _ [][]byte, _ string) ([]byte, error) {
 		if q != askListEnd {
-			return nil, errUnknownQuestion
+			return nil, errUnsupportedRead
 		}
 
 		probe, err := d.probeEnd(list)
@@ -81,8 +81,8 @@ func (d *listDraftEngine[L]) probeEnd(list L) (L, error) {
 
 func (d *listDraftEngine[L]) codec() any { return d.typedCodec }
 
-// append inserts elements at the end. fetchProbe returns the shape of an insertion there, with an id for each element. append
-// fills in the contents, and signs the delta with the signature of the allocator that provided the ids.
+// append inserts elements at the end. fetchProbe returns the crdt.Shape of an insertion there, with an id for each element.
+// append fills in the contents, and signs the delta with the signature of the allocator that provided the ids.
 func (d *listDraftEngine[L]) append(ctx context.Context, h base, elements []encoding) error {
 	if len(elements) == 0 {
 		return nil

@@ -39,7 +39,7 @@ func MergingMapKind[K comparable, V any](v Var[*MapHandle[K, V]], key wire.Codec
 	return sourceKind(v, flow.EntryCodec(key, value), newMergingMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value), fields))
 }
 
-// MergingMapKindBy returns the kind of a family of such maps, for generated code.
+// MergingMapKindBy returns the kind of a family of maps with [MergeFields], for generated code.
 func MergingMapKindBy[F, K comparable, V any](f Family[F, *MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V], fields map[uint32]string) wire.Kind {
 	value = valueCodec(value)
 	return sourceKindBy(f, flow.EntryCodec(key, value), newMergingMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value), fields))

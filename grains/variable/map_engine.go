@@ -142,9 +142,9 @@ func entriesOf(m *encodedMap) iter.Seq[encodedEntry] {
 // mapAnswers returns the answerFunc of a map. An answer is empty if the key has no value. Otherwise it is a 1, followed by the
 // value as its writer encoded it.
 func mapAnswers(elemType *elementType, values wire.Codec[encoding]) answerFunc[*encodedMap] {
-	return func(m *encodedMap, q question, arguments [][]byte, mask string) (answer []byte, _ error) {
+	return func(m *encodedMap, q readCode, arguments [][]byte, mask string) (answer []byte, _ error) {
 		if q != askEntry || len(arguments) != 1 {
-			return nil, errUnknownQuestion
+			return nil, errUnsupportedRead
 		}
 
 		wanted := toStrings(arguments)
@@ -155,7 +155,7 @@ func mapAnswers(elemType *elementType, values wire.Codec[encoding]) answerFunc[*
 		part := m.Encoded(elemType.codec, values, elemType.searchKeys(mask, wanted)...)
 		keys := elemType.matcher(mask, liveKeys(part), wanted)(wanted[0])
 		if len(keys) > 1 {
-			return nil, errUnknownQuestion // the reader's own copy of the map determines which of the matching keys is visible
+			return nil, errUnsupportedRead // the reader's own copy of the map determines which of the matching keys is visible
 		}
 
 		for _, k := range keys {

@@ -30,7 +30,7 @@ type selection struct {
 	fields  []uint32
 }
 
-// maxAskedFields limits the number of fields that one question (a read request, see question.go) selects.
+// maxAskedFields limits the number of fields that one partial read (partial_read.go) selects.
 const maxAskedFields = 256
 
 func onlyFields(numbers []uint32) selection { return selection{partial: true, fields: numbers} }
@@ -118,13 +118,13 @@ func (l *mapLattice) askRecords(ctx context.Context, h base, keys []encoding, wa
 		}
 	}
 
-	question := wire.Question{
+	request := wire.Question{
 		Encode: func() []byte {
-			q := questionCall{question: askRecord, mask: l.callerMask(), partial: wanted.partial, fields: wanted.fields}
+			q := readRequest{readCode: askRecord, mask: l.callerMask(), partial: wanted.partial, fields: wanted.fields}
 			for _, key := range keys {
 				q.arguments = append(q.arguments, key.bytes())
 			}
-			return putQuestionCall(nil, &q)
+			return putReadRequest(nil, &q)
 		},
 		Answered: func(answer []byte) error {
 			m, err := l.states.Decode(answer)
@@ -135,7 +135,7 @@ func (l *mapLattice) askRecords(ctx context.Context, h base, keys []encoding, wa
 		},
 	}
 
-	err = read(wire.WithQuestion(ctx, &question), h, find)
+	err = read(wire.WithQuestion(ctx, &request), h, find)
 	return all, err
 }
 
@@ -154,18 +154,18 @@ func (l *mapLattice) findRecord(m *encodedMap, key encoding) readRecord {
 	return readRecord{}
 }
 
-// NeedsLatest reports whether a question begins an update. In a transaction, package cluster/engine answers it from a replica
-// that has all earlier commits.
-func (l mergingLattice) NeedsLatest(question []byte) bool {
-	var q questionCall
-	return consumeQuestionCall(question, &q) == nil && q.question == askRecord
+// NeedsLatest reports whether a partial read begins an update. In a transaction, package cluster/engine answers it from a
+// replica that has all earlier commits.
+func (l mergingLattice) NeedsLatest(request []byte) bool {
+	var q readRequest
+	return consumeReadRequest(request, &q) == nil && q.readCode == askRecord
 }
 
-// Answer implements wire.AnsweringLattice. It encodes each record once, however often the question names it.
-func (l mergingLattice) Answer(state wire.Object, question []byte) (answer []byte, ok bool) {
-	var q questionCall
-	if consumeQuestionCall(question, &q) != nil || q.question != askRecord {
-		return l.mapLattice.Answer(state, question)
+// Answer implements wire.AnsweringLattice. It encodes each record once, however often the request names it.
+func (l mergingLattice) Answer(state wire.Object, request []byte) (answer []byte, ok bool) {
+	var q readRequest
+	if consumeReadRequest(request, &q) != nil || q.readCode != askRecord {
+		return l.mapLattice.Answer(state, request)
 	}
 
 	o, ok := state.(interface{ state() *encodedMap })

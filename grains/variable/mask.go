@@ -27,7 +27,7 @@ const (
 	maskField = protowire.MaxValidNumber
 	// The search for fields ends after maxFieldGap consecutive unused numbers, and descends at most maxMaskDepth levels.
 	maxFieldGap, maxMaskDepth = 128, 8
-	// maxMask limits the size of the mask in a question (a read request, see question.go), in bytes. That allows thousands of fields.
+	// maxMask limits the size of the mask in a partial read (partial_read.go), in bytes. That allows thousands of fields.
 	maxMask = 16 << 10
 )
 

@@ -104,9 +104,9 @@ func (h *Handle[L]) Join(ctx context.Context, delta L) error {
 // NotInBlock is the error of changing a variable in a transaction if its lattice cannot put another replica's id and time into a
 // change (crdt.Operation). That is needed because the ledger applies the changes of a transaction when it commits.
 //
-// errors.As finds it in the error of the change, and in the error that Atomic returns there. If a grain's method on
-// another silo returns it, only its text arrives, as for all errors except those of package grains and of the package
-// of the grain's interface.
+// errors.As finds it in the error of the change, and in the error that txn.Atomic returns on the same node. If a grain's method
+// on another silo returns it, only its text arrives, as for all errors except those of package grains and of the package of
+// the grain's interface.
 type NotInBlock struct {
 	Variable wire.ID
 	Type     string

@@ -36,11 +36,11 @@ func RegisterKindBy[K comparable, V any](f Family[K, *RegisterHandle[V]], value 
 // registerEngine is the engine of a Register.
 type registerEngine interface {
 	engine
-	// set writes a value. The parameter at is 0, or the negated timestamp of a write by dataflow.Move: see chooseTimestamp.
-	set(ctx context.Context, h base, v encoding, at int64) error
+	// set writes a value. timestamp is 0, or the negated timestamp of a write by dataflow.Move: see chooseTimestamp.
+	set(ctx context.Context, h base, v encoding, timestamp int64) error
 	value(ctx context.Context, h base) (optional, error)
 	state(ctx context.Context, h base) ([]byte, error)
-	watch(ctx context.Context, h base, at *Cursor) iter.Seq2[optional, error]
+	watch(ctx context.Context, h base, cursor *Cursor) iter.Seq2[optional, error]
 	// describeWrite implements [Assigned].
 	describeWrite(request *wire.Asked) (encoding, error)
 }

@@ -89,10 +89,10 @@ func sendEdit[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
 // A probe is an edit that inserts one placeholder. A replica prepares it, so that the state need not be transferred. The writer
 // then fills in its own ids and contents.
 
-// fetchProbe gets a probe, either from the replica by asking the question q, or from the function probe if the state is on this
-// node. It returns the probe's shape without contents, and with n new ids in place of the placeholder's id. It also returns the
-// first of these ids, and the signature that the finished delta needs.
-func fetchProbe[L sequence[L, V, C], V, C any](ctx context.Context, h base, q question, arguments []int,
+// fetchProbe gets a probe, either from the replica with the partial read q, or from the function probe if the state is on this
+// node. It returns the probe's crdt.Shape without contents, and with n new ids in place of the placeholder's id. It also returns
+// the first of these ids, and the signature that the finished delta needs.
+func fetchProbe[L sequence[L, V, C], V, C any](ctx context.Context, h base, q readCode, arguments []int,
 	probe func(L) (L, error), n int) (shape crdt.Shape[V], first crdt.Dot, _ crdt.Signature, _ error) {
 	l, err := latticeOf[*draftLattice[L]](h)
 	if err != nil {

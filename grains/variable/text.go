@@ -101,9 +101,9 @@ func newText() sourceLattice {
 	return asSource(l, flow.TextLines(wire.StringCodec[string]()))
 }
 
-// textAnswers answers the questions (read requests, see question.go) about a text: its length, or a probe (see sequence.go) at a
-// position or at the end.
-func textAnswers(t *crdt.Text, q question, arguments [][]byte, _ string) ([]byte, error) {
+// textAnswers answers the partial reads (partial_read.go) of a text: its length, or a probe (see sequence.go) at a position
+// or at the end.
+func textAnswers(t *crdt.Text, q readCode, arguments [][]byte, _ string) ([]byte, error) {
 	pos, remove := t.Len(), 0
 	switch {
 	case q == askTextLen:
@@ -116,7 +116,7 @@ func textAnswers(t *crdt.Text, q question, arguments [][]byte, _ string) ([]byte
 			return nil, err
 		}
 	case q != askTextEnd:
-		return nil, errUnknownQuestion
+		return nil, errUnsupportedRead
 	}
 
 	probe, err := probeText(t, pos, remove)
@@ -157,10 +157,10 @@ func (h *TextHandle) Append(ctx context.Context, parts ...string) error {
 	return h.splice(ctx, askTextEnd, nil, strings.Join(parts, ""), func(t *crdt.Text) (*crdt.Text, error) { return probeText(t, t.Len(), 0) })
 }
 
-// splice makes an edit without transferring the text. The replica answers the question q with a probe: the same edit with one
-// placeholder as its insertion. The function probe creates it instead if the state is on this node. fetchProbe gives the probe's
-// position new ids, and splice fills in insert and sends the result.
-func (h *TextHandle) splice(ctx context.Context, q question, arguments []int, insert string, probe func(*crdt.Text) (*crdt.Text, error)) error {
+// splice makes an edit without transferring the text. The replica answers the partial read q with a probe: the same edit with
+// one placeholder as its insertion. The function probe creates it instead if the state is on this node. fetchProbe gives the
+// probe's position new ids, and splice fills in insert and sends the result.
+func (h *TextHandle) splice(ctx context.Context, q readCode, arguments []int, insert string, probe func(*crdt.Text) (*crdt.Text, error)) error {
 	shape, first, signature, err := fetchProbe(ctx, h.base, q, arguments, probe, utf8.RuneCountInString(insert))
 	if err != nil || len(shape.Places)+len(shape.Deleted) == 0 {
 		return err

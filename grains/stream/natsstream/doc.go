@@ -30,8 +30,9 @@
 //
 // # Several clusters
 //
-// Clusters with the same [Config.Prefix] share their events. siloctl status of the cluster that did not create a stream reports
-// that for an hour. Silos refuse a stream of another cluster that replaces their own, as when other servers get the address.
+// Clusters with the same [Config.Prefix] share their events. If a cluster uses a stream that another cluster has created, its
+// siloctl status reports that for an hour. Silos refuse another cluster's stream if it takes the place of their own, for example
+// because [Config.URL] now leads to different NATS servers.
 //
 // # Restores and lost events
 //

@@ -107,7 +107,7 @@ func Private(ctx context.Context, read ReadFunc) *Set {
 	return &Set{read: read, limit: defaultLimit, private: true, ctx: ctx, cancel: func(error) {}, byKey: map[Key]*sharedCopy{}, used: map[string]int64{}}
 }
 
-// Of returns the set that the readers of an engine share. It returns nil if the engine has none, or if ctx requires more of a
+// Of returns the set that the readers of the wire.Engine e share. It returns nil if e has none, or if ctx requires more of a
 // read than the nearest replica's current state.
 func Of(ctx context.Context, e wire.Engine) *Set {
 	node, shares := e.(interface{ Copies(context.Context) *Set })

@@ -10,35 +10,35 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A read that needs one fact, such as Contains or Len, sends a question to the replica, so that the state need not be
-// transferred. The handle calls ask or lookUp, which put the question into the context of an ordinary read. If the state is on
-// this node, the read uses it and the question is never encoded. Otherwise the replica calls Answer. A replica that cannot answer
-// sends its state, and the handle computes the result from that.
+// A partial read needs only one fact, such as Contains or Len. The replica computes the result, so that the state need not be
+// transferred. The handle calls ask or lookUp, which put the request (a wire.Question) into the context of an ordinary read. If
+// the state is on this node, the read uses it and the request is never encoded. Otherwise the replica calls Answer. A replica
+// that cannot answer sends its state, and the handle computes the result from that.
 
-// question is the number of a read that a replica can answer without sending its state.
-type question uint64
+// readCode is the number that identifies a type of partial read.
+type readCode uint64
 
 // The numbers are part of the protocol. Never reuse one, not even for another type.
 const (
-	askContains question = 1 // set: which of the given elements it contains. The answer has one byte per element
-	askLen      question = 2 // set: the number of elements
-	askValue    question = 3 // counter: its value
-	askEntry    question = 4 // map: the value of a key. The answer is empty if there is none, and otherwise begins with a 1
-	askOn       question = 5 // flag: whether it is on
-	askCount    question = 6 // bounded counter: its value
-	askSum      question = 7 // grow-only counter: its value
+	askContains readCode = 1 // set: which of the given elements it contains. The answer has one byte per element
+	askLen      readCode = 2 // set: the number of elements
+	askValue    readCode = 3 // counter: its value
+	askEntry    readCode = 4 // map: the value of a key. The answer is empty if there is none, and otherwise begins with a 1
+	askOn       readCode = 5 // flag: whether it is on
+	askCount    readCode = 6 // bounded counter: its value
+	askSum      readCode = 7 // grow-only counter: its value
 
-	askTextLen question = 8  // text: its length
-	askSplice  question = 9  // text: the probe for a splice, given its position and number of deletions; see sequence.go
-	askTextEnd question = 10 // text: the probe at its end
-	askListEnd question = 11 // list: the probe at its end
+	askTextLen readCode = 8  // text: its length
+	askSplice  readCode = 9  // text: the probe for a splice, given its position and number of deletions; see sequence.go
+	askTextEnd readCode = 10 // text: the probe at its end
+	askListEnd readCode = 11 // list: the probe at its end
 
-	askRecord question = 12 // map with MergeFields: the records of the given keys, encoded as a state
+	askRecord readCode = 12 // map with MergeFields: the records of the given keys, encoded as a state
 )
 
-// questionCall is a question with its arguments, as it is sent to a replica.
-type questionCall struct {
-	question  question `pb:"1"`
+// readRequest is a partial read with its arguments, as it is sent to a replica.
+type readRequest struct {
+	readCode  readCode `pb:"1"`
 	arguments [][]byte `pb:"2,counted"`
 	mask      string   `pb:"3,max=maxMask"` // the fields that the caller's build knows: see mask.go
 	// With partial, askRecord requires only the fields of each record that are listed in fields. Replicas of earlier releases
@@ -47,33 +47,33 @@ type questionCall struct {
 	fields  []uint32 `pb:"5,limit=maxAskedFields"`
 }
 
-func (q question) encode(arguments [][]byte, mask string) []byte {
-	return putQuestionCall(nil, &questionCall{question: q, arguments: arguments, mask: mask})
+func (q readCode) encode(arguments [][]byte, mask string) []byte {
+	return putReadRequest(nil, &readRequest{readCode: q, arguments: arguments, mask: mask})
 }
 
-// answerFunc answers a question about a state. mask is the mask of the caller's build.
-type answerFunc[L any] func(state L, q question, arguments [][]byte, mask string) ([]byte, error)
+// answerFunc answers a partial read of a state. mask is the mask of the caller's build.
+type answerFunc[L any] func(state L, q readCode, arguments [][]byte, mask string) ([]byte, error)
 
-// errUnknownQuestion means that a type cannot answer the question. The replica then sends its state instead.
-var errUnknownQuestion = fmt.Errorf("no question about this type: %w", wire.ErrUnsupported)
+// errUnsupportedRead means that a type cannot answer the partial read. The replica then sends its state instead.
+var errUnsupportedRead = fmt.Errorf("no question about this type: %w", wire.ErrUnsupported)
 
 // Answer implements wire.AnsweringLattice.
-func (t *typedLattice[L, O]) Answer(state wire.Object, encodedQuestion []byte) (answer []byte, ok bool) {
+func (t *typedLattice[L, O]) Answer(state wire.Object, request []byte) (answer []byte, ok bool) {
 	o, ok := state.(interface{ state() L })
 	if !ok || t.answers == nil {
 		return nil, false
 	}
 
-	var q questionCall
-	err := consumeQuestionCall(encodedQuestion, &q)
+	var q readRequest
+	err := consumeReadRequest(request, &q)
 	if err == nil {
-		answer, err = t.answers(o.state(), q.question, q.arguments, q.mask)
+		answer, err = t.answers(o.state(), q.readCode, q.arguments, q.mask)
 	}
 
 	return answer, err == nil
 }
 
-// codec returns the codec and the mask for the arguments of questions. Its parameter makes a type assertion for this method
+// codec returns the codec and the mask for the arguments of partial reads. Its parameter makes a type assertion for this method
 // succeed only for a lattice whose states are of type L.
 func (t *typedLattice[L, O]) codec(L) (codec any, mask string) {
 	if t.mask != nil {
@@ -83,9 +83,9 @@ func (t *typedLattice[L, O]) codec(L) (codec any, mask string) {
 }
 
 // ask reads a single fact about a variable. If this node has the state, or a replica sends the state as older builds do, compute
-// derives the result from it. Otherwise decode reads the replica's answer to q. arguments encodes the question's arguments. It is
-// called only if the question is sent, and may be nil.
-func ask[L, A any](ctx context.Context, h base, q question, arguments func(codec any) [][]byte,
+// derives the result from it. Otherwise decode reads the replica's answer to q. arguments encodes the request's arguments. It is
+// called only if the request is sent, and may be nil.
+func ask[L, A any](ctx context.Context, h base, q readCode, arguments func(codec any) [][]byte,
 	compute func(L) A, decode func([]byte) (A, error)) (result A, err error) {
 	request := wire.Question{
 		Encode: func() []byte {
@@ -117,16 +117,16 @@ func ask[L, A any](ctx context.Context, h base, q question, arguments func(codec
 	return result, err
 }
 
-// askFor is ask for a question without arguments.
-func askFor[L, A any](ctx context.Context, h base, q question, codec wire.Codec[A], compute func(L) A) (A, error) {
+// askFor is ask for a partial read without arguments.
+func askFor[L, A any](ctx context.Context, h base, q readCode, codec wire.Codec[A], compute func(L) A) (A, error) {
 	return ask(ctx, h, q, nil, compute, codec.Decode)
 }
 
-// singleAnswer returns the answerFunc of a type that knows only the question q, which has no arguments.
-func singleAnswer[L, A any](q question, codec wire.Codec[A], compute func(L) A) answerFunc[L] {
-	return func(state L, requested question, _ [][]byte, _ string) ([]byte, error) {
+// singleAnswer returns the answerFunc of a type that supports only the partial read q, which has no arguments.
+func singleAnswer[L, A any](q readCode, codec wire.Codec[A], compute func(L) A) answerFunc[L] {
+	return func(state L, requested readCode, _ [][]byte, _ string) ([]byte, error) {
 		if requested != q {
-			return nil, errUnknownQuestion
+			return nil, errUnsupportedRead
 		}
 		return codec.Append(nil, compute(state)), nil
 	}
@@ -138,7 +138,7 @@ type anySet[E any] interface {
 	Len() int
 }
 
-// maxCrossBuildLookups is the maximum number of elements that a set looks up for one question from another build. For more
+// maxCrossBuildLookups is the maximum number of elements that a set looks up for one request from another build. For more
 // elements, the replica sends its state.
 const maxCrossBuildLookups = 4096
 
@@ -146,13 +146,13 @@ const maxCrossBuildLookups = 4096
 // of the elements, elements are compared under the caller's mask, and askLen is not answered.
 func setAnswers[L anySet[E], E comparable, T interface{ All() iter.Seq[string] }](elemType *elementType,
 	elem wire.Codec[E], encoded func(L, wire.Codec[E], ...string) T) answerFunc[L] {
-	return func(set L, q question, arguments [][]byte, mask string) ([]byte, error) {
+	return func(set L, q readCode, arguments [][]byte, mask string) ([]byte, error) {
 		sameFields := mask == "" || mask == elemType.mask()
 		switch {
 		case q == askLen && sameFields: // a build with different fields has to count the elements itself
 			return intCodec.Append(nil, set.Len()), nil
 		case q != askContains || !sameFields && len(arguments) > maxCrossBuildLookups:
-			return nil, errUnknownQuestion
+			return nil, errUnsupportedRead
 		}
 
 		present := make([]byte, len(arguments))
@@ -257,7 +257,7 @@ func (t *typedLattice[L, O]) callerMask() string { return t.mask() }
 type lookup struct {
 	wire.Question
 	handle   base
-	question question
+	readCode readCode
 	finder   finder
 	key      encoding
 	result   optional
@@ -265,8 +265,8 @@ type lookup struct {
 }
 
 // lookUp is ask for one element or key. These are the most common reads, so it is optimized to allocate half as often as ask.
-func lookUp(ctx context.Context, h base, q question, finder finder, key encoding) (optional, error) {
-	l := &lookup{handle: h, question: q, finder: finder, key: key}
+func lookUp(ctx context.Context, h base, q readCode, finder finder, key encoding) (optional, error) {
+	l := &lookup{handle: h, readCode: q, finder: finder, key: key}
 	l.Question = wire.Question{Encode: l.encode, Answered: l.onAnswer}
 	err := h.engine.Read(wire.WithQuestion(ctx, &l.Question), h.id, l.onState)
 	err = cmp.Or(err, l.typeErr)
@@ -278,7 +278,7 @@ func lookUp(ctx context.Context, h base, q question, finder finder, key encoding
 }
 
 func (l *lookup) encode() []byte {
-	return l.question.encode([][]byte{l.key.bytes()}, l.finder.callerMask())
+	return l.readCode.encode([][]byte{l.key.bytes()}, l.finder.callerMask())
 }
 
 func (l *lookup) onAnswer(answer []byte) (err error) {

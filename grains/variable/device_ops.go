@@ -16,7 +16,7 @@ var (
 
 // EffectAs implements wire.NamingLattice.
 func (t *typedLattice[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
-	return t.effectAs(actor, own, op, origin{naming: n})
+	return t.effectAs(actor, own, op, origin{dotMapping: n})
 }
 
 // effectAs applies an operation of a device. It turns a panic into an error, because the ledger applies the operation on all
@@ -35,7 +35,7 @@ func (t *typedLattice[L, O]) effectAs(actor crdt.Actor, own, op []byte, source o
 		return nil, nil, err
 	}
 
-	return delta, newOwn, source.naming.Found.Err
+	return delta, newOwn, source.dotMapping.Found.Err
 }
 
 // Blind implements wire.NamingLattice. It reports whether an operation is independent of the state.
