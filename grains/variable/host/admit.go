@@ -126,7 +126,7 @@ func (ad *admitter) prepare(o wire.Object, op []byte, a *admission) ([]byte, err
 		return nil, fmt.Errorf("the counter has taken too many amounts of this size in the last minutes: use a smaller one than %d: %w",
 			a.Amount, wire.ErrTooLarge)
 	case r == nil:
-		if a.Amount > 0 && a.at.view != nil { // each replica may be reserving the same amount concurrently
+		if a.Amount > 0 && a.placement.view != nil { // each replica may be reserving the same amount concurrently
 			ad.reservations.add(a.id, a.Amount, len(a.replicas()))
 		}
 		return prepared, nil

@@ -31,7 +31,7 @@ func (h *Host) Align(ctx context.Context, id wire.ID) (hash, absent uint64, err 
 	for delay := firstRetryDelay; ; delay = backoff.Next(delay, maxRetryDelay) {
 		t := target{h.placement.Load(), k, id}
 		hash, err = h.exchange.syncReplicas(ctx, t)
-		if err == nil && h.cfg.Views.Current().Number > t.at.view.Number {
+		if err == nil && h.cfg.Views.Current().Number > t.placement.view.Number {
 			err = errNewerView
 		}
 
@@ -87,7 +87,7 @@ func (x *exchange) syncReplicas(ctx context.Context, t target) (hash uint64, err
 
 		// This request only asks for the number of the replica's view, which may be newer than the local view.
 		answer, err := x.remote.ask(ctx, silo, request{op: opCompareHash, kind: id.Kind(), key: id.Key()}.append(nil))
-		if answer.view > t.at.view.Number {
+		if answer.view > t.placement.view.Number {
 			return errNewerView
 		}
 
@@ -98,7 +98,7 @@ func (x *exchange) syncReplicas(ctx context.Context, t target) (hash uint64, err
 // forEachLiveReplica calls ask concurrently for all other replicas that are up. It fails if no replica is up.
 func (x *exchange) forEachLiveReplica(t target, ask func(view.SiloID) error) error {
 	var replicas []view.Member
-	if t.at.view != nil {
+	if t.placement.view != nil {
 		replicas = t.replicas()
 	}
 

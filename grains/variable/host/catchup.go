@@ -25,7 +25,7 @@ import (
 //  2. fetchAll sends the digests of those variables, many per request (opSinceMany), and queues the deltas that come back.
 //  3. Once the deltas are durable, noteFetched removes the variables from behind. Only then do they count as fetched.
 //
-// A variable that a caller is waiting for is fetched immediately (fetchOne). If step 1 has not ended yet, fetchState.early
+// A variable that a caller is waiting for is fetched immediately (fetchOne). If step 1 has not ended yet, fetchState.fetchedSingly
 // records the fetch. A state that several silos have is fetched from only one of them, because each silo is asked in a different
 // order, and variables that have become equal meanwhile are skipped.
 //
@@ -176,7 +176,7 @@ func (cu *catchUp) fetchFrom(ctx context.Context, pc *placementChange, silo view
 		pc.mu.Lock()
 		state = pc.states[silo]
 		if state != nil {
-			for id := range state.early {
+			for id := range state.fetchedSingly {
 				faults.Probe("variables/catch-up-fetched-before-listing")
 				delete(behind, id)
 			}
@@ -238,7 +238,7 @@ func (pc *placementChange) noteFetched(silo view.SiloID, ids []wire.ID) {
 
 	state := pc.states[silo]
 	if state == nil {
-		state = &fetchState{early: map[wire.ID]bool{}}
+		state = &fetchState{fetchedSingly: map[wire.ID]bool{}}
 		pc.setState(silo, state)
 	}
 
@@ -247,7 +247,7 @@ func (pc *placementChange) noteFetched(silo view.SiloID, ids []wire.ID) {
 		if state.listed {
 			delete(state.behind, id)
 		} else {
-			state.early[id] = true
+			state.fetchedSingly[id] = true
 		}
 	}
 }
@@ -334,7 +334,7 @@ type fetchBatch struct {
 // fetch requests the missing changes of a batch's variables from a silo, and queues them. Variables that do not fit into one
 // reply stay in the batch.
 func (cu *catchUp) fetch(ctx context.Context, silo view.SiloID, b *fetchBatch) error {
-	// With resumed, the silo skips checkReached, which it has already passed for opAll.
+	// With resumed, the silo skips checkReached, which it has already passed for opAllHashes.
 	return cu.ask(ctx, silo, b, request{resumed: true})
 }
 
@@ -477,8 +477,8 @@ func (cu *catchUp) checkReached(ctx context.Context, r request, caughtUp func(*p
 	return cu.queue.awaitDurable(ctx) // covers the writes that this silo accepted before that view
 }
 
-// serveAll answers opAll with a page of the hashes of a kind. It includes variables that this silo no longer holds.
-func (cu *catchUp) serveAll(ctx context.Context, r request) (reply, error) {
+// serveAllHashes answers opAllHashes with a page of the hashes of a kind. It includes variables that this silo no longer holds.
+func (cu *catchUp) serveAllHashes(ctx context.Context, r request) (reply, error) {
 	if !r.resumed {
 		err := cu.checkReached(ctx, r, func(p *placement) bool { return p.caughtUpBefore(r.before) })
 		if err != nil {
@@ -490,7 +490,7 @@ func (cu *catchUp) serveAll(ctx context.Context, r request) (reply, error) {
 }
 
 // serveSinceMany answers opSinceMany with the delta that each digest lacks, for as many variables as fit into a message. A
-// request without resumed comes from fetchOne and was not preceded by an opAll, so this silo calls checkReached first.
+// request without resumed comes from fetchOne and was not preceded by an opAllHashes, so this silo calls checkReached first.
 func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire.VariableKind, r request) (reply, error) {
 	if !r.resumed {
 		err := cu.checkReached(ctx, r, func(p *placement) bool {

@@ -12,15 +12,15 @@ import (
 )
 
 // After a change of the storage silos, each silo asks every store for the hashes of the variables of which the requester is a
-// replica (catchup.go, level_collector.go). With opShared, that takes one request per pair of silos, and the reply lists only the
+// replica (catchup.go, level_collector.go). With opReplicaHashes, that takes one request per pair of silos, and the reply lists only the
 // requester's variables.
 //
-// The request has the views and the ledger position, as for opAll. Its items are the kinds: key is the name, and hash is the
+// The request has the views and the ledger position, as for opAllHashes. Its items are the kinds: key is the name, and hash is the
 // number of replicas in the requester's build. The reply lists the variables kind by kind in that order, and the first item of
 // each kind has the kind's name as its digest. If there is another page, the next request omits the completed kinds, and sets
 // resumed and key for the first remaining kind.
 //
-// A silo whose format (the numbered version of what it stores and sends) is below view.CausalFormat is asked with opAll instead,
+// A silo whose format (the numbered version of what it stores and sends) is below view.CausalFormat is asked with opAllHashes instead,
 // which lists all variables of one kind.
 
 // listHashes calls each with a silo's hashes of the variables of which this silo is a replica after a change. It may list other
@@ -40,12 +40,12 @@ func (cu *catchUp) listHashes(ctx context.Context, pc *placementChange, silo vie
 
 	member, _ := memberOf(cu.placement.Load().view, silo)
 	if member.Format() >= view.CausalFormat {
-		r.op = opShared
+		r.op = opReplicaHashes
 		r.items = kinds
-		return cu.listShared(ctx, pc, silo, r, found)
+		return cu.listReplicaHashes(ctx, pc, silo, r, found)
 	}
 
-	r.op = opAll
+	r.op = opAllHashes
 	for _, kind := range kinds {
 		r.kind = kind.key
 		err := cu.bulk.listPages(ctx, silo, r, func(i item) { found(kind.key, i) })
@@ -59,12 +59,12 @@ func (cu *catchUp) listHashes(ctx context.Context, pc *placementChange, silo vie
 	return nil
 }
 
-// listShared sends an opShared, page by page, and calls each with every item and its kind.
-func (cu *catchUp) listShared(ctx context.Context, pc *placementChange, silo view.SiloID, r request, each func(kind string, i item)) error {
+// listReplicaHashes sends an opReplicaHashes, page by page, and calls each with every item and its kind.
+func (cu *catchUp) listReplicaHashes(ctx context.Context, pc *placementChange, silo view.SiloID, r request, each func(kind string, i item)) error {
 	for more := len(r.items) > 0; more; {
 		answer, err := cu.bulk.ask(ctx, silo, r.append(nil))
 		if err == nil {
-			r, err = readSharedPage(r, answer, each)
+			r, err = readReplicaHashesPage(r, answer, each)
 		}
 		if err != nil {
 			return fmt.Errorf("silo %s: %w", silo, err)
@@ -77,8 +77,8 @@ func (cu *catchUp) listShared(ctx context.Context, pc *placementChange, silo vie
 	return nil
 }
 
-// readSharedPage calls each with the items of a reply to r, and returns the request for the next page.
-func readSharedPage(r request, answer reply, each func(kind string, i item)) (next request, _ error) {
+// readReplicaHashesPage calls each with the items of a reply to r, and returns the request for the next page.
+func readReplicaHashesPage(r request, answer reply, each func(kind string, i item)) (next request, _ error) {
 	next = r
 	advanced := false
 	valid := true
@@ -111,8 +111,8 @@ func readSharedPage(r request, answer reply, each func(kind string, i item)) (ne
 	return next, nil
 }
 
-// serveShared answers opShared. Like serveAll, it also lists variables that this silo no longer holds.
-func (cu *catchUp) serveShared(ctx context.Context, from view.SiloID, r request) (reply, error) {
+// serveReplicaHashes answers opReplicaHashes. Like serveAllHashes, it also lists variables that this silo no longer holds.
+func (cu *catchUp) serveReplicaHashes(ctx context.Context, from view.SiloID, r request) (reply, error) {
 	err := cu.checkReached(ctx, r, func(p *placement) bool { return p.caughtUpBefore(r.before) })
 	if err != nil {
 		return reply{}, err

@@ -47,7 +47,7 @@ func TestAListingHasTheAskersShareOfAllKinds(t *testing.T) {
 	require.ElementsMatch(t, stored, list(&view.Table{}), "the silo does not know the keepers of that view")
 
 	w.old(1)
-	w.refuse(func(r request) bool { return r.op == opShared })
+	w.refuse(func(r request) bool { return r.op == opReplicaHashes })
 	require.ElementsMatch(t, stored, list(w.views.Current()), "an earlier release is asked as before")
 }
 
@@ -70,7 +70,7 @@ func TestAPageOfSharedHashesMustBeInOrder(t *testing.T) {
 			answer.items = answer.items.with(i)
 		}
 
-		_, err := readSharedPage(r, answer, func(string, item) {})
+		_, err := readReplicaHashesPage(r, answer, func(string, item) {})
 		require.Equal(t, c.valid, err == nil, name)
 	}
 }

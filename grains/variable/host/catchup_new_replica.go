@@ -90,9 +90,9 @@ type placementChange struct {
 
 // fetchState records the progress of fetching from one silo.
 type fetchState struct {
-	listed bool               // the silo has listed its hashes
-	behind map[wire.ID]uint64 // if listed: the variables that are left to fetch, with their hashes there
-	early  map[wire.ID]bool   // if not listed: the variables that were fetched individually
+	listed        bool               // the silo has listed its hashes
+	behind        map[wire.ID]uint64 // if listed: the variables that are left to fetch, with their hashes there
+	fetchedSingly map[wire.ID]bool   // if not listed: the variables that were fetched individually
 }
 
 // hasFetched reports whether a silo's state of a variable has been fetched, and is durable here.
@@ -102,7 +102,7 @@ func (pc *placementChange) hasFetched(from view.SiloID, id wire.ID) bool {
 
 	state := pc.states[from]
 	if state == nil || !state.listed {
-		return state != nil && state.early[id]
+		return state != nil && state.fetchedSingly[id]
 	}
 
 	_, behind := state.behind[id]

@@ -270,7 +270,7 @@ func TestOneThatIsNewItselfIsNotHeard(t *testing.T) {
 	require.Len(t, second, 1)
 
 	ask := func(a *placementChange) error {
-		_, err := hosts[1].catchUp.serveAll(t.Context(), request{kind: "test.Bag", before: a.from.Number, after: a.to.Number})
+		_, err := hosts[1].catchUp.serveAllHashes(t.Context(), request{kind: "test.Bag", before: a.from.Number, after: a.to.Number})
 		return err
 	}
 	require.ErrorIs(t, ask(second[0]), wire.ErrNotExecuted)

@@ -97,7 +97,7 @@ func TestAnOperationWaitsForItsVariableAlone(t *testing.T) {
 		moved = append(moved, id)
 	}
 
-	w.refuse(func(r request) bool { return r.op == opShared })
+	w.refuse(func(r request) bool { return r.op == opReplicaHashes })
 	w.keep(0, 1)
 
 	for _, id := range moved {

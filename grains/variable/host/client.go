@@ -171,7 +171,7 @@ func (c *Client) sendToReplica(ctx context.Context, r request, self view.SiloID,
 		return reply{}, &wire.CallError{To: id, Cause: wire.ErrNotExecuted, Detail: "this node does not know the membership yet"}
 	}
 
-	r.isUntrusted = c.untrusted && (r.op == opMutate || r.op == opPrepare || r.op == opTail)
+	r.isUntrusted = c.untrusted && (r.op == opMutate || r.op == opPrepare || r.op == opPollChanges)
 	payload := r.append(nil)
 	if len(payload) > c.limit {
 		return reply{}, &wire.CallError{
@@ -216,7 +216,7 @@ func (c *Client) sendToReplica(ctx context.Context, r request, self view.SiloID,
 			return reply{}, fmt.Errorf("variable %v at silo %s: %w", id, s.Addr, err)
 		case notExecuted(err), isErrorReply(err) && errors.Is(err, wire.ErrNoSuchKind):
 		case isErrorReply(err) && r.pages && errors.Is(err, wire.ErrTooLarge): // an older build cannot send pages, but another replica may
-		case isErrorReply(err) && (r.guarantees.any() || r.op == opTail) && errors.Is(err, wire.ErrUnsupported): // an older build
+		case isErrorReply(err) && (r.guarantees.any() || r.op == opPollChanges) && errors.Is(err, wire.ErrUnsupported): // an older build
 		case isErrorReply(err), errors.Is(err, wire.ErrTooLarge):
 			r.pinTo(s.ID)
 			return reply{}, fmt.Errorf("variable %v at silo %s: %w", id, s.Addr, err)

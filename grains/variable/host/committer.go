@@ -193,7 +193,7 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 
 	if !c.cfg.hooks.skipOwnRecords.On() {
 		for v, record := range own {
-			_ = b.Set(recordKey(v.id, partOwn), record, nil)
+			_ = b.Set(recordKey(v.id, recordTypeOwn), record, nil)
 		}
 	}
 
@@ -213,8 +213,8 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 
 	c.unsynced.Store(false)
 
-	// If the batch has a write that originated at this store, the Seen records that write. Other silos learn of it only after the
-	// fsync, when onDurable is called.
+	// If the batch has a write that originated at this store, the dependency vector (type Seen) records that write. Other silos
+	// learn of it only after the fsync, when onDurable is called.
 	onDurable := writeSeen(b, c.dependencies, slices.ContainsFunc(batch, func(e *entry) bool { return e.isLocalWrite }))
 	err := storeOf(c.store).sync(c.progress, b)
 	if err == nil {
@@ -311,7 +311,7 @@ func (c *committer) compact(batch []*entry) error {
 // delta is joined. It may also include queued deltas of other replicas, but no dot of this store that is not durable.
 func rewriteBase(b *pebble.Batch, v *variable) {
 	state := v.State()
-	_ = b.Set(recordKey(v.id, partBase), state, nil) // a batch in memory cannot fail
+	_ = b.Set(recordKey(v.id, recordTypeBase), state, nil) // a batch in memory cannot fail
 	if v.first < v.next {
 		_ = b.DeleteRange(logKey(v.id, v.first), logKey(v.id, v.next), nil)
 	}

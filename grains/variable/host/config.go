@@ -113,7 +113,7 @@ type hooks struct {
 	ackBeforeSync  faults.Switch // answer writers before their writes are durable
 
 	serveWithoutCatchUp faults.Switch // a new replica serves before it has caught up
-	trustOldViews       faults.Switch // omit deltas of the ledger even by outdated views: see Config.isReplaying
+	trustOldViews       faults.Switch // omit deltas of the ledger even if the view is outdated: see Config.isReplaying
 
 	ignoreGuarantees faults.Switch // levels, sessions and the ids of writes have no effect
 

@@ -14,41 +14,42 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The ledger decides that a variable is deleted, and then calls Drop or DropTagged on every silo. A tag (commit.Tag) is a hash of
-// the variable's name, and records that the variable is deleted. Every host keeps the tags permanently, and drops any data that
-// arrives for those variables. The committer stores a tag in the batch that removes the variable, so after a restart the tag
-// takes effect before the ledger's log is replayed. Purge goes further, and rewrites the files that still contain deleted bytes.
+// The ledger decides that a variable is deleted, and then calls Drop or DropTagged on every silo. A tombstone records that the
+// variable is deleted, and consists of a hash of the variable's name (a commit.Tag). Every host keeps the tombstones permanently,
+// and drops any data that arrives for those variables. The committer stores a tombstone in the batch that removes the variable, so
+// after a restart the tombstone takes effect before the ledger's log is replayed. Purge goes further, and rewrites the files that
+// still contain deleted bytes.
 
 var deletedFrom, deletedTo = []byte{0, 'd'}, []byte{0, 'e'}
 
-// deletedTags is the set of the tags of deleted variables. Its lock is a leaf.
-type deletedTags struct {
+// tombstones is the set of the name hashes (commit.Tag) of deleted variables. Its lock is a leaf.
+type tombstones struct {
 	nonEmpty atomic.Bool
 	mu       sync.RWMutex
 	all      map[commit.Tag]struct{}
 }
 
-// has reports whether a variable is deleted. It also checks the variant of the tag that is combined with the kind
+// has reports whether a variable is deleted. It also checks the variant of the name hash that is combined with the kind
 // (commit.Tag.In). That variant is stored for a variable that another region has deleted before its name was known here.
-func (d *deletedTags) has(id wire.ID) bool {
+func (d *tombstones) has(id wire.ID) bool {
 	if !d.nonEmpty.Load() {
 		return false
 	}
 	return d.hasInFamily(id.Kind(), commit.TagOf(id))
 }
 
-func (d *deletedTags) hasInFamily(kind string, tag commit.Tag) bool {
+func (d *tombstones) hasInFamily(kind string, tag commit.Tag) bool {
 	return d.hasTag(tag) || d.hasTag(tag.In(kind))
 }
 
-func (d *deletedTags) hasTag(tag commit.Tag) bool {
+func (d *tombstones) hasTag(tag commit.Tag) bool {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	_, ok := d.all[tag]
 	return ok
 }
 
-func (d *deletedTags) add(tag commit.Tag) {
+func (d *tombstones) add(tag commit.Tag) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -59,7 +60,7 @@ func (d *deletedTags) add(tag commit.Tag) {
 	d.all[tag] = struct{}{}
 }
 
-func (s *store) loadDeleted(d *deletedTags) error {
+func (s *store) loadDeleted(d *tombstones) error {
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: deletedFrom, UpperBound: deletedTo})
 	if err == nil {
 		for ok := it.First(); ok; ok = it.Next() {
@@ -103,8 +104,8 @@ func (h *Host) Drop(id wire.ID) error {
 	})
 }
 
-// DropTagged is like Drop, for the deletions in a snapshot of the ledger. If any tag is new to this silo, writers wait while the
-// names of all variables are hashed.
+// DropTagged is like Drop, for the deletions in a snapshot of the ledger. If any tombstone is new to this silo, writers wait while
+// the names of all variables are hashed.
 func (h *Host) DropTagged(tags []commit.Tag) error {
 	tags = slices.DeleteFunc(tags, h.table.deleted.hasTag)
 	if len(tags) == 0 {
@@ -116,7 +117,7 @@ func (h *Host) DropTagged(tags []commit.Tag) error {
 			h.table.deleted.add(tag)
 		}
 
-		// The name cannot be recovered from a tag, so the names of all variables are tested, both declared and undeclared.
+		// The name cannot be recovered from its hash, so the names of all variables are tested, both declared and undeclared.
 		var ids []wire.ID
 		collect := func(id wire.ID) bool {
 			if h.IsDeleted(id) {
@@ -209,7 +210,7 @@ func (c *committer) skipDeleted(batch []*entry) {
 	for _, e := range batch {
 		if v := e.variable; v != nil && v.unloaded.Load() && c.table.deleted.has(v.id) {
 			e.variable = nil
-			e.at = nil
+			e.placement = nil
 			e.handoverDue = false
 		}
 	}

@@ -162,7 +162,7 @@ func (d *departure) copyOut(ctx context.Context) error {
 
 func (d *departure) handOver(ctx context.Context) error {
 	// A silo that cannot keep up with the ledger must still have time to send the writes that it has acknowledged.
-	ledgerErr := d.awaitLedger(ctx, shareOf(ctx, 3, stallTimeout))
+	ledgerErr := d.awaitLedger(ctx, fractionOfTimeLeft(ctx, 3, stallTimeout))
 
 	d.queue.refuseWriters()
 	faults.Pause("variables/last-handover-begins")
@@ -254,7 +254,7 @@ func (d *departure) hasLostReceiver() bool {
 // flush calls transfer.round until no variable is pending. It gives up after stallTimeout without progress.
 func (d *departure) flush(ctx context.Context) error {
 	t := d.transfer
-	t.timeout = shareOf(ctx, 3, firstTransferTimeout) // leaves time to switch to another receiver
+	t.timeout = fractionOfTimeLeft(ctx, 3, firstTransferTimeout) // leaves time to switch to another receiver
 
 	lastProgress := time.Now()
 	for delay := departurePollInterval; ; delay = backoff.Next(delay, handoverRetryDelay) {
@@ -332,8 +332,8 @@ func pollUntil(ctx context.Context, condition func() bool) error {
 	return nil
 }
 
-// shareOf returns the time that ctx has left divided by parts, but at most limit.
-func shareOf(ctx context.Context, parts int, limit time.Duration) time.Duration {
+// fractionOfTimeLeft returns the time that ctx has left divided by parts, but at most limit.
+func fractionOfTimeLeft(ctx context.Context, parts int, limit time.Duration) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return min(limit, time.Until(deadline)/time.Duration(parts))
 	}

@@ -20,9 +20,9 @@
 //     storage silo still has data until it is retired, which means that it has handed its variables over or that its store was
 //     removed.
 //   - An epoch is a sequence of consecutive views with the same storage silos.
-//   - The ranking of a variable is the order of the storage silos that a view computes for it: first the best of each zone, then
-//     the second best of each. The replicas of the variable are the first storage silos in its ranking, whether they are up or
-//     down. A follower keeps an additional copy, for which no write waits.
+//   - The ranking of a variable is the order of the storage silos that a view computes for it: first the silo with the highest
+//     rendezvous hash of each zone, then the second of each, and so on. The replicas of the variable are the first storage silos
+//     in its ranking, whether they are up or down. A follower keeps an additional copy, for which no write waits.
 //   - To catch up is to fetch the changes that this silo lacks, above all when it has become a replica of a variable. To hand a
 //     variable over is to send it to the silos that keep it from now on. A leaving silo is frozen during its last handover, and
 //     then refuses reads and writes (departure.go).
@@ -59,7 +59,8 @@
 //   - A position is an index in the ledger's log. A silo omits a delta of the ledger if it skips the delta because it does not
 //     hold the variable. The field Position of a [Progress] is something else: a count of fsyncs.
 //   - A host is unverified ([Config.OnTrial]) from its start until its silo has checked that the directory is not an outdated
-//     copy, such as an old snapshot of the disk. A [Seen] is the record that this check uses.
+//     copy, such as an old snapshot of the disk. This check compares dependency vectors (the type [Seen]), which record the states
+//     of the ledger and of the stores on which a store depends.
 //
 // Replication, reads and writes:
 //   - The state machine is the replica.Machine, which implements the replication protocol without doing any I/O. A peer is
@@ -103,7 +104,7 @@
 // assemble.go connects them, and a part uses only parts that are created before it.
 //
 //	part          state or responsibility (file)
-//	table         the variables in memory, the stubs of unloaded ones and the tags of deleted ones (table.go)
+//	table         the variables in memory, the stubs of unloaded ones and the tombstones of deleted ones (table.go)
 //	queue         the entries that are waiting to be written to disk (queue.go)
 //	position      how much of the ledger's log the variables reflect (ledger_position.go)
 //	Late          the global variables that may have regained writes which the region had lost (global_late.go)
@@ -146,12 +147,12 @@
 // reports whether an error is the other silo's reply, as opposed to a failure to reach it. firstError returns the first error
 // that is not nil.
 //
-// A placement is an immutable snapshot of which silos keep which variables. The fields target.at and entry.at hold one. Its view
-// is nil until the first view arrives. This silo holds a variable if it is a replica or a follower. It serves the variable if it
-// is a replica that has caught up. placement.placementChanges lists the changes of the storage silos with which the silo has yet
-// to catch up. A target is one variable together with its kind and a placement. placer.runAtNearest calls its first function if
-// this silo serves the variable. Otherwise, or if the first function has executed nothing, it calls the second, which asks other
-// silos.
+// A placement is an immutable snapshot of which silos keep which variables. The fields target.placement and entry.placement hold
+// one. Its view is nil until the first view arrives. This silo holds a variable if it is a replica or a follower. It serves the
+// variable if it is a replica that has caught up. placement.placementChanges lists the changes of the storage silos with which the
+// silo has yet to catch up. A target is one variable together with its kind and a placement. placer.runAtNearest calls its first
+// function if this silo serves the variable. Otherwise, or if the first function has executed nothing, it calls the second, which
+// asks other silos.
 //
 // The table has a value of type variable for each variable in memory:
 //
@@ -206,7 +207,7 @@
 //
 // The ledger's goroutine holds watchers.mu, watchBuffers.mu and unlogged.mu together, and meanwhile only calls TryLock on a
 // variable. unlogged.mu may also be taken under replicator.mu. The locks of the queue, the receipts, the idle lists and the
-// deleted tags are leaves: no other lock is taken under them. No goroutine holds any of these locks while it waits for an fsync or
+// tombstones are leaves: no other lock is taken under them. No goroutine holds any of these locks while it waits for an fsync or
 // the network. If a peer's message refers to an unloaded variable, the variable is read from the store under replicator.mu.
 //
 // # Why it is safe

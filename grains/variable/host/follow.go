@@ -18,7 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo may follow a kind, or a share of one (a view.Share, which is a subset of its keys). It then keeps copies of variables of
+// A silo may follow a kind, or a subset of its keys (a view.Share). It then keeps copies of variables of
 // which it is not a replica, for its dataflow views and processes. No write waits for these copies. Follow and FollowShare change
 // the placement, and the announcer's goroutine informs the other silos (opFollowing). From then on, the state machines of the
 // replicas send their novelties to this silo. Gather fetches the current states immediately, for a caller that cannot wait for
@@ -28,8 +28,8 @@ import (
 type following struct {
 	incarnation, version uint64
 	kinds                map[string]bool        // the kinds that are followed entirely
-	shares               map[string]*view.Share // by an arbitrary name
-	everShared           map[string]bool        // the kinds of which this silo has ever followed a share: see request
+	subsets              map[string]*view.Share // by an arbitrary name
+	everHadSubset        map[string]bool        // the kinds of which this silo has ever followed a subset: see request
 }
 
 // isFollowing reports whether a silo follows a variable.
@@ -39,7 +39,7 @@ func (p *placement) isFollowing(s view.SiloID, id wire.ID) bool {
 		f = p.peerFollows[s]
 	}
 
-	for _, share := range f.shares {
+	for _, share := range f.subsets {
 		if share.Has(id) {
 			return true
 		}
@@ -48,26 +48,25 @@ func (p *placement) isFollowing(s view.SiloID, id wire.ID) bool {
 	return f.kinds[id.Kind()]
 }
 
-// request builds the announcement of f. request.kinds lists each kind that is followed entirely or has ever had a share, and
-// request.shares narrows the latter to their current shares. Older builds ignore shares, and so send all variables of these
-// kinds. They also ignore an announcement that has no more kinds than the previous one, so a kind stays listed, with an empty
-// share.
+// request builds the announcement of f. request.kinds lists each kind that is followed entirely or has ever had a subset, and
+// request.subsets narrows the latter to their current subsets. Older builds ignore subsets, and so send all variables of these
+// kinds. They also ignore an announcement that has no more kinds than the previous one, so a kind stays listed, with an empty subset.
 func (f following) request(incarnation uint64) request {
 	r := request{op: opFollowing, incarnation: incarnation, version: f.version, kinds: slices.Collect(maps.Keys(f.kinds))}
-	for _, name := range slices.Sorted(maps.Keys(f.shares)) {
-		if s := f.shares[name]; !f.kinds[s.Kind] {
-			r.shares = append(r.shares, *s)
+	for _, name := range slices.Sorted(maps.Keys(f.subsets)) {
+		if s := f.subsets[name]; !f.kinds[s.Kind] {
+			r.subsets = append(r.subsets, *s)
 		}
 	}
 
-	for kind := range f.everShared {
+	for kind := range f.everHadSubset {
 		if f.kinds[kind] {
 			continue
 		}
 
 		r.kinds = append(r.kinds, kind)
-		if !slices.ContainsFunc(r.shares, func(s view.Share) bool { return s.Kind == kind }) {
-			r.shares = append(r.shares, view.Share{Kind: kind})
+		if !slices.ContainsFunc(r.subsets, func(s view.Share) bool { return s.Kind == kind }) {
+			r.subsets = append(r.subsets, view.Share{Kind: kind})
 		}
 	}
 
@@ -81,9 +80,9 @@ func followingOf(r request) following {
 		f.kinds[kind] = true
 	}
 
-	for i, s := range r.shares {
+	for i, s := range r.subsets {
 		delete(f.kinds, s.Kind)
-		f.shares[strconv.Itoa(i)] = &s
+		f.subsets[strconv.Itoa(i)] = &s
 	}
 
 	return f
@@ -97,15 +96,15 @@ func (f following) addKindsBeyond(g following, kinds map[string]bool) {
 		}
 	}
 
-	others := slices.Collect(maps.Values(g.shares))
-	for _, s := range f.shares {
+	others := slices.Collect(maps.Values(g.subsets))
+	for _, s := range f.subsets {
 		if !g.kinds[s.Kind] && !slices.ContainsFunc(others, func(o *view.Share) bool { return *o == *s }) {
 			kinds[s.Kind] = true
 		}
 	}
 }
 
-// decodeShare rejects a share that lacks its complete set of slots, so that a short message cannot expand to a lot of memory.
+// decodeShare rejects a view.Share that lacks its complete set of slots, so that a short message cannot expand to a lot of memory.
 //
 //pb:message Share view.Share given=*slotsRead 1=Kind 2=Prefix 3=By 4=Slots,dec=c.decode
 func decodeShare(b []byte) (s view.Share, err error) {
@@ -118,7 +117,7 @@ func decodeShare(b []byte) (s view.Share, err error) {
 	return s, err
 }
 
-// slotsRead records whether a share had a set of slots of the right size.
+// slotsRead records whether a view.Share had a set of slots of the right size.
 type slotsRead bool
 
 func (complete *slotsRead) decode(b []byte) (slots view.SlotSet, _ error) {
@@ -138,20 +137,20 @@ func (h *Host) Follow(kind string) error {
 	return nil
 }
 
-// FollowShare is like Follow, for the keys of a family that hash to s.Slots. It replaces the previous share with this name. A
-// share without slots only removes the previous share.
+// FollowShare is like Follow, for the keys of a family that hash to s.Slots. It replaces the previous subset with this name. A
+// subset without slots only removes the previous one.
 func (h *Host) FollowShare(name string, s view.Share) error {
-	old := h.placement.Load().follows.shares[name]
+	old := h.placement.Load().follows.subsets[name]
 	empty := s.Slots == view.SlotSet{}
 	if _, err := kindOf(h.cfg.Kinds, s.Kind); err != nil || old == nil && empty || old != nil && *old == s {
 		return err
 	}
 
 	h.placer.updateFollowing(func(f following) {
-		f.shares[name] = &s
-		f.everShared[s.Kind] = true
+		f.subsets[name] = &s
+		f.everHadSubset[s.Kind] = true
 		if empty {
-			delete(f.shares, name)
+			delete(f.subsets, name)
 		}
 	})
 
@@ -187,8 +186,8 @@ func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool
 
 func (x *exchange) gatherFrom(ctx context.Context, silo view.SiloID, k *wire.VariableKind, kind string, match func(wire.ID) bool) error {
 	differing := map[wire.ID]uint64{}
-	withMoving := guarantees{level: wire.All} // for opHashes, All includes the variables that the silo is handing over; earlier releases ignore it
-	err := x.remote.listPages(ctx, silo, request{op: opHashes, kind: kind, guarantees: withMoving}, func(i item) {
+	includeHandovers := guarantees{level: wire.All} // for opHashes, All includes the variables that the silo is handing over; earlier releases ignore it
+	err := x.remote.listPages(ctx, silo, request{op: opHashes, kind: kind, guarantees: includeHandovers}, func(i item) {
 		if id := wire.NewID(kind, i.key); match(id) && !x.table.hasHash(id, i.hash) {
 			differing[id] = i.hash
 		}
@@ -210,10 +209,10 @@ func (pl *placer) updateFollowing(change func(following)) {
 
 	next := *pl.placement.Load()
 	old := next.follows
-	next.follows = following{version: old.version + 1, kinds: map[string]bool{}, shares: map[string]*view.Share{}, everShared: map[string]bool{}}
-	maps.Copy(next.follows.everShared, old.everShared)
+	next.follows = following{version: old.version + 1, kinds: map[string]bool{}, subsets: map[string]*view.Share{}, everHadSubset: map[string]bool{}}
+	maps.Copy(next.follows.everHadSubset, old.everHadSubset)
 	maps.Copy(next.follows.kinds, old.kinds)
-	maps.Copy(next.follows.shares, old.shares)
+	maps.Copy(next.follows.subsets, old.subsets)
 	change(next.follows)
 	pl.placement.Store(&next)
 	pl.compareFollowed(pl.cfg.Self, 0, old, next.follows)

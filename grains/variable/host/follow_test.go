@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// half is the share of the even or of the odd slots.
+// half is the subset of the even or of the odd slots.
 func half(kind string, odd int) view.Share {
 	return view.Share{Kind: kind, By: "test.Owner", Slots: view.SlotsWhere(func(slot int) bool { return slot%2 == odd })}
 }
@@ -61,7 +61,7 @@ func TestAnnouncedKindsOnlyGrow(t *testing.T) {
 	})
 }
 
-// An older build knows no shares, and offers the whole family.
+// An older build knows no subsets, and offers the whole family.
 func TestAShareIsFollowedAtAnOlderBuild(t *testing.T) {
 	t.Parallel()
 	simulate(t, 2, func(t *testing.T, w *world) {

@@ -149,7 +149,7 @@ func putRequest(b []byte, v *request) []byte {
 	b = wire.AppendBool(b, 11, v.pages)
 	b = wire.AppendUint(b, 12, uint64(v.version))
 	b = wire.AppendUint(b, 13, uint64(v.from))
-	b = wire.AppendBytes(b, 14, v.question)
+	b = wire.AppendBytes(b, 14, v.partialRead)
 	for i := range v.items {
 		b = append(b, 0x7a, 0)
 		b = wire.Sealed(putItem(b, &v.items[i]), len(b))
@@ -162,9 +162,9 @@ func putRequest(b []byte, v *request) []byte {
 	b = wire.AppendUint(b, 21, uint64(v.hash))
 	b = wire.AppendUint(b, 22, uint64(v.actor))
 	b = wire.AppendUint(b, 23, uint64(v.amount))
-	for i := range v.shares {
+	for i := range v.subsets {
 		b = append(b, 0xc2, 0x01, 0)
-		b = wire.Sealed(putShare(b, &v.shares[i]), len(b))
+		b = wire.Sealed(putShare(b, &v.subsets[i]), len(b))
 	}
 	b = wire.AppendBool(b, 25, v.summarise)
 	b = wire.AppendBool(b, 26, v.isUntrusted)
@@ -275,7 +275,7 @@ func consumeRequest(b []byte, v *request) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.question = []byte(raw)
+			v.partialRead = []byte(raw)
 		case 15:
 			if v.items, err = wire.Roomy(v.items, b, f); err != nil {
 				return err
@@ -344,7 +344,7 @@ func consumeRequest(b []byte, v *request) (err error) {
 			}
 			var x view.Share
 			x, err = decodeShare(raw)
-			v.shares = append(v.shares, x)
+			v.subsets = append(v.subsets, x)
 		case 25:
 			raw, bad := f.Bool()
 			if bad != nil {

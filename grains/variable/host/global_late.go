@@ -19,10 +19,10 @@ import (
 // ledger, and so does a silo that is added. Meanwhile the region may have sent its states to other regions without those writes.
 // The version vectors of those regions count the writes as received, so no link between regions would ever deliver them.
 //
-// A delta of the ledger is called late if a silo applies it while it starts, from a snapshot, or after a change of the storage
-// silos that the delta precedes. The host remembers which global variables have had late deltas. If such a delta is from before
-// the region's last loss, the silo republishes its copy of the variable: it appends the copy to the region's log
-// (commit.Republish).
+// A silo may apply a delta of the ledger late, that is, well after its commit: while the silo starts, from a snapshot, or after a
+// change of the storage silos that the delta precedes. The host remembers which global variables have had late deltas. If such a
+// delta is from before the region's last loss, the silo republishes its copy of the variable: it appends the copy to the region's
+// log (commit.Republish).
 //
 // The ids of those variables are only in memory. The store has the position of the oldest late delta, under lateKey. A silo that
 // finds that record when it starts was stopped before it was done, and treats all its global variables as having had a late delta

@@ -129,12 +129,12 @@ func guaranteesOf(c wire.Consistency, id wire.ID) (d guarantees, err error) {
 
 // target is a variable that this silo serves, together with its kind and a placement.
 type target struct {
-	at   *placement // the placement under which the silo serves it
-	kind *wire.VariableKind
-	id   wire.ID
+	placement *placement // the placement under which the silo serves it
+	kind      *wire.VariableKind
+	id        wire.ID
 }
 
-func (t target) replicas() []view.Member { return t.at.view.Replicas(t.id, t.kind.Replicas) }
+func (t target) replicas() []view.Member { return t.placement.view.Replicas(t.id, t.kind.Replicas) }
 
 // writeWithGuarantees performs a write at this replica, and meets its guarantees. It waits for other attempts with the same id, fetches
 // the changes that the session and the level require, writes, and waits until enough replicas for the level have the write. It

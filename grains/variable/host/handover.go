@@ -157,7 +157,7 @@ func (c *changedKeys) note(batch []*entry) {
 		}
 
 		id := e.variable.id
-		moved := e.at != nil && e.at != current && !current.holds(c.cfg.Kinds[id.Kind()].Variable(), id)
+		moved := e.placement != nil && e.placement != current && !current.holds(c.cfg.Kinds[id.Kind()].Variable(), id)
 		if leaving || e.handoverDue || moved {
 			c.add(id)
 		}

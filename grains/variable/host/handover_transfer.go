@@ -34,13 +34,13 @@ const (
 
 // route lists the silos to which a variable may be handed over.
 type route struct {
-	receivers []view.Member // the best first
+	receivers []view.Member // in order of preference
 	sole      bool          // no other replica remains, so the variable is sent before the others
 	unneeded  bool          // the variable need not be handed over now
 }
 
 // router returns the route of a variable.
-type router func(at *placement, k *wire.VariableKind, id wire.ID) route
+type router func(p *placement, k *wire.VariableKind, id wire.ID) route
 
 // activeOthers returns the active members other than self. Those that have been up the longest come first, because they lack the
 // least. It reuses the slice.
@@ -99,7 +99,7 @@ func (p transferTransport) Request(ctx context.Context, dest view.SiloID, payloa
 	defer cancel()
 
 	answer, err := p.Transport.Request(ctx, dest, payload)
-	if err == nil && len(payload) > largeBytes && firstOp(payload) == opSendDelta {
+	if err == nil && len(payload) > largeBytes && peekOp(payload) == opSendDelta {
 		if _, refusal := decodeReply(answer); refusal == nil {
 			p.transfer.chunks.Add(1)
 		}
@@ -378,7 +378,7 @@ func (x *exchange) serveSendStates(ctx context.Context, from view.SiloID, k *wir
 		}
 
 		e.variable = x.table.getOrCreate(id, k.Lattice)
-		e.at = placement
+		e.placement = placement
 		e.handoverDue = !placement.holds(k, id)
 		e.done = make(chan error, 1)
 		if err := x.queue.put(e, true); err != nil {

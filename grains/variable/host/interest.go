@@ -236,7 +236,7 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 		client = h.exchange.bulk
 	} else {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, tailTimeout)
+		ctx, cancel = context.WithTimeout(ctx, longPollTimeout)
 		defer cancel()
 	}
 
@@ -323,7 +323,7 @@ func (in *Interests) endInterests(isLost func(*interest) bool, ids ...wire.ID) {
 // listen polls a replica for novelties until a poll fails.
 func (in *Interests) listen(s *source) {
 	ask := func(r request) (reply, error) {
-		ctx, cancel := context.WithTimeout(in.ctx, 2*tailTimeout)
+		ctx, cancel := context.WithTimeout(in.ctx, 2*longPollTimeout)
 		defer cancel()
 		r.op = opSubscription
 		r.version = s.id

@@ -89,17 +89,17 @@ func (p *Prefixes[T]) covers(id wire.ID) bool {
 	return false
 }
 
-// OnPrefixes sets two callbacks. named is called with each variable that changes under a prefix that was passed to KeysUnder.
+// OnPrefixes sets two callbacks. onChange is called with each variable that changes under a prefix that was passed to KeysUnder.
 // missed is called when changes may go unreported until KeysUnder is called again. Both must return quickly. Call OnPrefixes
 // before the first use.
-func (in *Interests) OnPrefixes(named func(wire.ID), missed func()) {
+func (in *Interests) OnPrefixes(onChange func(wire.ID), missed func()) {
 	unwatch := in.host.Watch(func(id wire.ID) bool {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		return in.prefixes.covers(id)
 	}, func(id wire.ID, novelty []byte) {
 		if novelty != nil {
-			named(id)
+			onChange(id)
 		}
 	})
 
@@ -107,7 +107,7 @@ func (in *Interests) OnPrefixes(named func(wire.ID), missed func()) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
-	in.onPrefixChange = named
+	in.onPrefixChange = onChange
 	in.onMissed = missed
 }
 
@@ -190,7 +190,7 @@ func (in *Interests) keysAt(ctx context.Context, m view.Member, k *wire.Variable
 		return in.host.lister.keysAt(ctx, m, k, r)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, tailTimeout)
+	ctx, cancel := context.WithTimeout(ctx, longPollTimeout)
 	defer cancel()
 
 	in.mu.Lock()

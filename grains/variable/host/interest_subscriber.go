@@ -22,7 +22,7 @@ import (
 
 const (
 	// subscriberTTL is how long a subscriber is kept without polling.
-	subscriberTTL = 3 * tailTimeout
+	subscriberTTL = 3 * longPollTimeout
 	// maxNotificationBytes limits the novelties that are queued for one subscriber. A novelty that does not fit ends the interest
 	// in its variable.
 	maxNotificationBytes = 8 << 20
@@ -125,7 +125,7 @@ func (subs *subscribers) get(id uint64) (*subscriber, error) {
 	return nil, fmt.Errorf("silo %s has ended the subscription: %w", subs.cfg.Self, wire.ErrNotExecuted)
 }
 
-// checkLiveMember returns an error unless the silo is a live member, and so may receive changes for its sessions. A silo
+// checkLiveMember returns an error unless the silo is a live member, and so may receive changes for its devices. A silo
 // that was removed, and has not noticed yet, may have missed a revocation. It would also forward only part of a group (a device's
 // changes that take effect atomically), because only live members learn in time which families a group changes.
 func (c *Config) checkLiveMember(silo view.SiloID) error {
@@ -221,7 +221,7 @@ func (subs *subscribers) serveSubscription(ctx context.Context, r request) (repl
 		}
 	})
 
-	for timeout := time.After(tailTimeout); err == nil; {
+	for timeout := time.After(longPollTimeout); err == nil; {
 		if b := s.take(subs.cfg.Limit - messageOverhead); b != nil {
 			// withProgress adds this store's Progress, with which a device can later find out whether the store has lost these
 			// changes.

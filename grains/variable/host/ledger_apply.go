@@ -79,7 +79,7 @@ func (h *Host) apply(first, pos, viewMarker uint64, deltas []Delta) error {
 		if hasChanges {
 			// If all silos keep the variable, the delta needs no fsync of its own, because the ledger delivers it again after a
 			// crash.
-			entries = append(entries, &entry{variable: h.table.getOrCreate(d.Variable, k.Lattice), delta: d.Bytes, at: placement, handoverDue: !holds,
+			entries = append(entries, &entry{variable: h.table.getOrCreate(d.Variable, k.Lattice), delta: d.Bytes, placement: placement, handoverDue: !holds,
 				fromLedger: pos > 0, noSync: pos > 0 && placement.isStoredEverywhere(k)})
 		}
 	}
@@ -105,17 +105,17 @@ func (h *Host) apply(first, pos, viewMarker uint64, deltas []Delta) error {
 
 // keepsForOthers reports whether this silo must keep a delta of a variable that it does not hold, because the replicas may never
 // apply it. ledger_marks.go describes the rule. Without a view marker, the silo can only guess how far the other silos lag.
-func (c *Config) keepsForOthers(at *placement, viewMarker uint64, k *wire.VariableKind, id wire.ID) bool {
+func (c *Config) keepsForOthers(current *placement, viewMarker uint64, k *wire.VariableKind, id wire.ID) bool {
 	switch {
-	case c.isReplaying(at):
+	case c.isReplaying(current):
 		return true
 	case faults.Is(faults.Marks):
 		return false
 	case viewMarker == 0:
-		return at.heldRecently(k, id) || at.isStandby(id)
+		return current.heldRecently(k, id) || current.isStandby(id)
 	}
 
-	return at.subEpochs.mustKeep(at.self, at.view.Number, viewMarker, k, id)
+	return current.subEpochs.mustKeep(current.self, current.view.Number, viewMarker, k, id)
 }
 
 // logSkippedDelta logs a delta of the ledger that cannot be stored.

@@ -27,7 +27,7 @@ import (
 // replica, and omitted exactly the delta that the caller needs.
 func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 	for {
-		t.at = h.placement.Load()
+		t.placement = h.placement.Load()
 		if t.canIgnoreEarlierEpochs() || h.cfg.hooks.ignoreGuarantees.On() {
 			return nil
 		}
@@ -36,7 +36,7 @@ func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 		x.applied = h.position.upTo.Load()
 		timeoutCtx, cancel := context.WithTimeout(ctx, pullTimeout)
 		err := x.fetchEarlierWrites(timeoutCtx, t, nil, func(pulledFrom []view.SiloID, completeBefore uint64) bool {
-			return t.hasCommits(pulledFrom, completeBefore, h.cfg.storesWithData(t.at.view))
+			return t.hasCommits(pulledFrom, completeBefore, h.cfg.storesWithData(t.placement.view))
 		})
 		cancel()
 
@@ -52,7 +52,7 @@ func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 // hasCommits reports whether this silo has all commits to the variable, once it has pulled from the given silos. It is an
 // earlierCheck, which describes pulledFrom and completeBefore. stores lists all members that may have data.
 func (t target) hasCommits(pulledFrom []view.SiloID, completeBefore uint64, stores []view.Member) bool {
-	h := t.at.history
+	h := t.placement.history
 	completeBefore = max(completeBefore, h.upgradedAt) // An earlier release kept no record of the commits that it could not fetch.
 	for i := range len(h.epochs) - 1 {
 		if h.epochs[i+1].first > completeBefore && !t.hasCommitsOf(i, pulledFrom) {
@@ -79,7 +79,7 @@ func (t target) hasCommits(pulledFrom []view.SiloID, completeBefore uint64, stor
 // mayBeReleased), it must also have fetched from the first active silo of that time (ledger_marks.go). That silo can be any
 // storage silo.
 func (t target) hasCommitsOf(index int, pulledFrom []view.SiloID) bool {
-	h := t.at.history
+	h := t.placement.history
 	last := h.epochs[index].last
 	end := h.epochs[index+1].first
 
@@ -147,12 +147,12 @@ func (ls *lister) mayLackCommits(kind string) bool {
 // observesPast reports whether the effect of a transaction's operation depends on earlier commits. The effect of an addition to a
 // counter or a set does not, so additions keep working while all earlier replicas are down.
 func observesPast(l wire.Lattice, op []byte) bool {
-	late, ok := l.(wire.LateLattice)
+	lattice, ok := l.(wire.LateLattice)
 	if !ok {
 		return false
 	}
 
-	_, _, err := late.EffectAfter(dryRunActor, nil, op, unknownPast{})
+	_, _, err := lattice.EffectAfter(dryRunActor, nil, op, unknownPast{})
 	return errors.Is(err, wire.ErrMissed)
 }
 

@@ -162,7 +162,7 @@ func (h *Host) requirePosition(ctx context.Context, t target, position uint64) e
 		return h.cfg.staleError(ctx, t.id)
 	}
 
-	t.at = h.placement.Load() // it may have changed during the wait
+	t.placement = h.placement.Load() // it may have changed during the wait
 	if t.canIgnoreEarlierEpochs() {
 		return nil
 	}
@@ -212,12 +212,12 @@ func causeOfWrite(ctx context.Context, k *wire.VariableKind, op []byte) *wire.Ca
 
 // dependsOnState returns false for an operation that has the same effect on any state, such as an addition to a counter.
 func dependsOnState(k *wire.VariableKind, op []byte) bool {
-	late, ok := k.Lattice.(wire.LateLattice)
+	lattice, ok := k.Lattice.(wire.LateLattice)
 	if !ok {
 		return true
 	}
 
-	_, _, err := late.EffectAfter(dryRunActor, nil, op, unknownPast{})
+	_, _, err := lattice.EffectAfter(dryRunActor, nil, op, unknownPast{})
 
 	return err != nil
 }
@@ -239,12 +239,12 @@ func (h *Host) afterCause(ctx context.Context, id wire.ID, cause *wire.Cause, at
 				return err
 			}
 
-			h.lowerPosition(ctx, cause)
+			h.resetInvalidPosition(ctx, cause)
 		}
 
 		deadline, hasDeadline := ctx.Deadline()
-		isLate := time.Since(start) >= causeTimeout || hasDeadline && time.Until(deadline) < 2*lagTimeout
-		if isLate || !backoff.Sleep(ctx, delay) {
+		isOutOfTime := time.Since(start) >= causeTimeout || hasDeadline && time.Until(deadline) < 2*lagTimeout
+		if isOutOfTime || !backoff.Sleep(ctx, delay) {
 			return &wire.CallError{To: id, Cause: wire.ErrNotExecuted, Detail: wire.NoCause + wire.WithoutFate(err.Error()), Ended: ctx.Err()}
 		}
 	}
@@ -278,9 +278,9 @@ func withHalfTheTime(ctx context.Context, timeout time.Duration) (context.Contex
 	return context.WithTimeout(ctx, timeout)
 }
 
-// lowerPosition resets the position of a cause if this cluster's ledger has not reached it. That can happen if a method has
+// resetInvalidPosition resets the position of a cause if this cluster's ledger has not reached it. That can happen if a method has
 // passed its context to a silo of another cluster in the same process.
-func (h *Host) lowerPosition(ctx context.Context, cause *wire.Cause) {
+func (h *Host) resetInvalidPosition(ctx context.Context, cause *wire.Cause) {
 	ctx, cancel := withHalfTheTime(ctx, lagTimeout)
 	defer cancel()
 

@@ -120,16 +120,16 @@ func (u *unlogged) isIdle() bool {
 
 // lastKind caches the last result of kindIfOnAllSilos.
 type lastKind struct {
-	at   *placement
-	name string
-	kind *wire.VariableKind
+	placement *placement
+	name      string
+	kind      *wire.VariableKind
 }
 
 // kindIfOnAllSilos returns the kind of a variable if all silos keep it, and nil otherwise. Only the ledger's goroutine calls it.
 func (u *unlogged) kindIfOnAllSilos(p *placement, id wire.ID) *wire.VariableKind {
 	last := &u.lastKind
-	if last.at != p || last.name != id.Kind() {
-		*last = lastKind{at: p, name: id.Kind()}
+	if last.placement != p || last.name != id.Kind() {
+		*last = lastKind{placement: p, name: id.Kind()}
 		if k := u.cfg.Kinds[id.Kind()].Variable(); p.isStoredEverywhere(k) {
 			last.kind = k
 		}

@@ -39,7 +39,7 @@ func (b *fakeLedger) apply(id wire.ID, op []byte, hosts ...*Host) {
 }
 
 func logRecords(t *testing.T, h *Host, id wire.ID) (n int) {
-	require.NoError(t, storeOf(h.store).eachWithPrefix(storeOf(h.store).db, recordKey(id, partLog), func(wire.ID, byte, uint64, []byte) error {
+	require.NoError(t, storeOf(h.store).eachWithPrefix(storeOf(h.store).db, recordKey(id, recordTypeLog), func(wire.ID, byte, uint64, []byte) error {
 		n++
 		return nil
 	}))

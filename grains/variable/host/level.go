@@ -116,8 +116,8 @@ func (x *exchange) callUntil(ctx context.Context, t target, silos []view.Member,
 		err  error
 	}
 
-	results := make(chan result, len(silos)) // one slot per silo, so that no sender blocks
-	current := t.at.history.current()
+	results := make(chan result, len(silos)) // room for one result per silo, so that no sender blocks
+	current := t.placement.history.current()
 	var succeeded, possible []view.SiloID
 	for _, m := range silos {
 		possible = append(possible, m.ID)
@@ -179,13 +179,13 @@ func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level
 			return nil, fmt.Errorf("variable %v: %v: %w", t.id, err, wire.ErrNotExecuted)
 		}
 
-		t.at = x.placement.Load()
+		t.placement = x.placement.Load()
 	}
 }
 
 // fetchInEpoch is one attempt of fetchForLevel. It fails with errOtherEpoch if the target's epoch has ended.
 func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level) ([]view.SiloID, error) {
-	if err := t.at.checkStarted(); err != nil {
+	if err := t.placement.checkStarted(); err != nil {
 		return nil, err
 	}
 
@@ -234,11 +234,11 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, pulledFrom 
 	if t.canIgnoreEarlierEpochs() {
 		return nil
 	}
-	if err := t.at.checkStarted(); err != nil {
+	if err := t.placement.checkStarted(); err != nil {
 		return err
 	}
 
-	stores := x.cfg.storesWithData(t.at.view)
+	stores := x.cfg.storesWithData(t.placement.view)
 	isSufficient := func(silos []view.SiloID, completeBefore uint64) bool {
 		isNotPulled := func(m view.Member) bool { return !slices.Contains(silos, m.ID) }
 		return !slices.ContainsFunc(stores, isNotPulled) || hasWrites(silos, completeBefore)
@@ -309,8 +309,8 @@ func (h *Host) serveCompareHash(ctx context.Context, t target, r request) (reply
 	}
 
 	answer := reply{more: !h.table.hasHash(t.id, r.hash)}
-	if t.at.view != nil {
-		answer.view, answer.version = t.at.view.Number, t.completeBefore()
+	if t.placement.view != nil {
+		answer.view, answer.version = t.placement.view.Number, t.completeBefore()
 	}
 
 	return answer, nil
@@ -338,7 +338,7 @@ func (x *exchange) replicate(ctx context.Context, t target, level wire.Level, de
 	_, err := x.quorum(ctx, t, level, send)
 	for errors.Is(err, errOtherEpoch) {
 		// Fetching ensures that the earlier replicas know the new epoch. Otherwise they could serve reads without the write.
-		t.at = x.placement.Load()
+		t.placement = x.placement.Load()
 		_, err = x.fetchInEpoch(ctx, t, level)
 		if err == nil {
 			_, err = x.quorum(ctx, t, level, send)

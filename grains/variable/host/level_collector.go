@@ -67,7 +67,7 @@ func (co *collector) collect(ctx context.Context, p *placement) {
 
 	currentEpoch := p.history.current()
 	stores := co.cfg.storesWithData(p.view)
-	fetched := make(chan view.SiloID, len(stores)) // one slot per store, so that no sender blocks
+	fetched := make(chan view.SiloID, len(stores)) // room for one result per store, so that no sender blocks
 	for _, m := range stores {
 		fetches.Go(func() {
 			if m.ID == p.self || co.fetchFrom(ctx, m.ID, currentEpoch) {

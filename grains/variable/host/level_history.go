@@ -70,15 +70,15 @@ func (h *history) with(v *view.Table) *history {
 // hasAllUnlistedWrites reports whether this silo has the variable's writes at Majority from the epochs that the history does not
 // list.
 func (t target) hasAllUnlistedWrites() bool {
-	h := t.at.history
+	h := t.placement.history
 	first := h.epochs[0]
-	return h.complete && (first.first == 0 || isReplica(first.last, t.kind, t.id, t.at.self))
+	return h.complete && (first.first == 0 || isReplica(first.last, t.kind, t.id, t.placement.self))
 }
 
 // canIgnoreEarlierEpochs reports whether earlier replicas can be ignored, because they have no writes to the variable that a level
 // or a transaction needs.
 func (t target) canIgnoreEarlierEpochs() bool {
-	return t.at.history.canIgnoreEarlierEpochs() && t.hasAllUnlistedWrites()
+	return t.placement.history.canIgnoreEarlierEpochs() && t.hasAllUnlistedWrites()
 }
 
 // completeBefore returns a view number such that this silo has all writes to the variable at Majority from before that view's
@@ -87,7 +87,7 @@ func (t target) completeBefore() uint64 {
 	if !t.hasAllUnlistedWrites() {
 		return 0
 	}
-	return t.at.history.epochs[0].last.Number
+	return t.placement.history.epochs[0].last.Number
 }
 
 // coversUnlistedEpochs reports whether a silo with the given completeBefore has the writes from the epochs that this history does
@@ -99,8 +99,8 @@ func (h *history) coversUnlistedEpochs(completeBefore uint64) bool {
 // hasCollected reports whether this silo has fetched the state of the variable that a store had when the view with the given
 // number began.
 func (t target) hasCollected(store view.SiloID, number uint64) bool {
-	e, ok := t.at.history.collected[store]
-	return ok && e.first >= number && isReplica(e.last, t.kind, t.id, t.at.self)
+	e, ok := t.placement.history.collected[store]
+	return ok && e.first >= number && isReplica(e.last, t.kind, t.id, t.placement.self)
 }
 
 // countNotPulled counts the members that this silo has neither just pulled from, nor collected from since the view with the number
@@ -119,7 +119,7 @@ func (t target) countNotPulled(members []view.Member, pulledFrom []view.SiloID, 
 // The level All also needs the writes at One, which only a single replica may have. pulledFrom lists this silo and the silos from
 // which it has just fetched the variable. completeBefore is the highest result of target.completeBefore at those silos.
 func (t target) hasEarlierWrites(level wire.Level, pulledFrom []view.SiloID, completeBefore uint64) bool {
-	epochs := t.at.history.epochs
+	epochs := t.placement.history.epochs
 	for i, e := range epochs[:len(epochs)-1] {
 		replicas := e.last.Replicas(t.id, t.kind.Replicas)
 		if n := t.countNotPulled(replicas, pulledFrom, epochs[i+1].first); n > len(replicas)/2 || n > 0 && level == wire.All {
@@ -127,14 +127,14 @@ func (t target) hasEarlierWrites(level wire.Level, pulledFrom []view.SiloID, com
 		}
 	}
 
-	if t.at.history.coversUnlistedEpochs(completeBefore) || t.hasAllUnlistedWrites() {
+	if t.placement.history.coversUnlistedEpochs(completeBefore) || t.hasAllUnlistedWrites() {
 		return true
 	}
 
 	// The replicas of the epochs that the history does not list are unknown. Any store may have the only copy of a write, because
 	// it was the only silo, or because the other silo with a copy has handed over to it. Retired stores count too, because they
 	// may have handed over to a store after the collector fetched from it.
-	return t.countNotPulled(t.at.view.Members, pulledFrom, epochs[0].first) == 0
+	return t.countNotPulled(t.placement.view.Members, pulledFrom, epochs[0].first) == 0
 }
 
 // append encodes a history. Each epoch is the number of its first view, the ids of the storage silos that are not active in

@@ -51,13 +51,13 @@ func (ls *lister) filterHeld(k *wire.VariableKind, kind string) func(wire.ID) bo
 	return func(id wire.ID) bool { return placement.holds(k, id) }
 }
 
-// restrictToHeld restricts a listing to the variables that this silo holds. If includeMoving is set, the listing also has the
+// restrictToHeld restricts a listing to the variables that this silo holds. If includeHandovers is set, the listing also has the
 // variables that the silo is still handing over, and those that it receives from leaving silos, because their replicas may lack
 // them.
-func (ls *lister) restrictToHeld(l listingSpec, k *wire.VariableKind, kind string, includeMoving bool) listingSpec {
+func (ls *lister) restrictToHeld(l listingSpec, k *wire.VariableKind, kind string, includeHandovers bool) listingSpec {
 	filter := ls.filterHeld(k, kind)
 	l.include = filter
-	if filter == nil || !includeMoving {
+	if filter == nil || !includeHandovers {
 		return l
 	}
 

@@ -17,18 +17,18 @@ import (
 
 // The operations of a request. Their numbers are part of the protocol.
 const (
-	opMutate    = 1
-	opPrepare   = 2
-	opRead      = 3
-	opKeys      = 4 // a page of the keys after request.key
-	opHashes    = 5 // like opKeys, with hashes
-	opFollowing = 6
-	opDigest    = 7  // the digest of a variable, for a silo that hands it over: see handover.go
-	opSendDelta = 8  // carries the delta that the digest lacks: see handover.go
-	opAll       = 9  // a page of the hashes of all variables here, for a new replica: see catchup.go
-	opSince     = 10 // the delta that a digest lacks: see replicator_large.go
-	opSinceMany = 11 // like opSince, for many variables of a kind: see catchup.go
-	opShared    = 40 // a page of the hashes of the requester's variables, of all kinds: see catchup_hashes.go
+	opMutate        = 1
+	opPrepare       = 2
+	opRead          = 3
+	opKeys          = 4 // a page of the keys after request.key
+	opHashes        = 5 // like opKeys, with hashes
+	opFollowing     = 6
+	opDigest        = 7  // the digest of a variable, for a silo that hands it over: see handover.go
+	opSendDelta     = 8  // carries the delta that the digest lacks: see handover.go
+	opAllHashes     = 9  // a page of the hashes of all variables here, for a new replica: see catchup.go
+	opSince         = 10 // the delta that a digest lacks: see replicator_large.go
+	opSinceMany     = 11 // like opSince, for many variables of a kind: see catchup.go
+	opReplicaHashes = 40 // a page of the hashes of the requester's variables, of all kinds: see catchup_hashes.go
 
 	// These appear only on the wire. They are opMutate and opRead with guarantees, which older builds must refuse instead of
 	// ignoring.
@@ -39,7 +39,7 @@ const (
 	opDiffer         = 15 // which of the given variables have different hashes: see exchange.go
 	opConfirmStamps  = 16 // confirms that the receiver has the states of a range of stamps: see session.go
 	opBorrow         = 17 // asks for rights to a bounded counter: see rights.go
-	opTail           = 18 // the novelties after a position in a watch buffer: see watch_buffer.go
+	opPollChanges    = 18 // the novelties after a position in a watch buffer: see watch_buffer.go
 	opMissingChanges = 19 // the changes that a device's state lacks: see subscribers.serveMissingChanges for the fields
 	opSubscription   = 20 // opens a subscription to novelties, or polls it: see interest_subscriber.go
 
@@ -52,8 +52,8 @@ const (
 
 	opPrefix = 26 // the keys that begin with a prefix: see interest_prefix.go for the fields
 
-	opReadNow = 27 // opRead that does not wait for the region: see global.go
-	opApplied = 28 // answered once the variables reflect the ledger up to applied: see global.go
+	opReadForExport = 27 // opRead that does not wait for the region: see global.go
+	opApplied       = 28 // answered once the variables reflect the ledger up to applied: see global.go
 
 	opSendStates = 29 // the states of small variables, as the deltas of items: see handover_transfer.go
 )
@@ -72,12 +72,12 @@ type request struct {
 	incarnation uint64   `pb:"5"` // for opFollowing
 	kinds       []string `pb:"6,limit=maxFollowed,roomy"`
 	resumed     bool     `pb:"7"`
-	before      uint64   `pb:"8"`  // for opAll and opSinceMany: the number of the last view before the change
+	before      uint64   `pb:"8"`  // for opAllHashes and opSinceMany: the number of the last view before the change
 	after       uint64   `pb:"9"`  // the number of the first view after the change; for a level, see viewRange
 	pages       bool     `pb:"11"` // for opRead: the reply may be one page of the state
 	version     uint64   `pb:"12"` // for opRead: the version of the state of which the reader already has the first from bytes
 	from        uint64   `pb:"13"`
-	question    []byte   `pb:"14"`       // for opRead: a wire.Question (a partial read) to answer instead of sending the state
+	partialRead []byte   `pb:"14"`       // for opRead: an encoded wire.Question, whose result is sent instead of the state
 	items       []item   `pb:"15,roomy"` // for opSinceMany: keys and digests
 	applied     uint64   `pb:"10"`       // for opMutate, opPrepare, opRead, opKeys and opCompareHash: the ledger position that the replica waits for first
 
@@ -85,10 +85,10 @@ type request struct {
 	hash       uint64       `pb:"21"`                 // for opCompareHash
 	actor      crdt.Actor   `pb:"22"`                 // for opBorrow: the actor that lacks rights
 	amount     uint64       `pb:"23"`                 // for opBorrow: how many rights it lacks
-	shares     []view.Share `pb:"24,dec=decodeShare"` // for opFollowing: only these shares of their kinds are followed
+	subsets    []view.Share `pb:"24,dec=decodeShare"` // for opFollowing: only these subsets of their kinds are followed
 
 	summarise   bool `pb:"25"` // for opMissingChanges: the reply must have a Summary of the state
-	isUntrusted bool `pb:"26"` // for opMutate, opPrepare and opTail: the caller is an untrusted user
+	isUntrusted bool `pb:"26"` // for opMutate, opPrepare and opPollChanges: the caller is an untrusted user
 	emptied     bool `pb:"27"` // for opPrefix: also list the variables that were written but are empty
 
 	positionOnly bool `pb:"37"` // for opRead: the reply needs no state
@@ -130,7 +130,7 @@ func addStamp(all []wire.Stamp, f wire.Field) ([]wire.Stamp, error) { return wir
 //pb:options decode=decodeItem
 type item struct {
 	key      string `pb:"1"`
-	hash     uint64 `pb:"2,fixed"` // for opHashes and opAll
+	hash     uint64 `pb:"2,fixed"` // for opHashes and opAllHashes
 	digest   []byte `pb:"3"`       // in an opSinceMany request; for opAudit, a checksum
 	delta    []byte `pb:"4"`       // in an opSinceMany reply: the delta that the digest lacks
 	inChunks bool   `pb:"5"`       // in an opSinceMany reply: the delta is being sent in chunks instead
@@ -182,13 +182,14 @@ type reply struct {
 	// For opRead: the version of the state of which body is a page, or 0 if body is the whole state. For opCompareHash: see
 	// target.completeBefore.
 	version  uint64 `pb:"6"`
-	answered bool   `pb:"7"` // for opRead: body is the answer to the question
+	answered bool   `pb:"7"` // for opRead: body is the result of request.partialRead
 	// For opPrepare and opRead: the ledger position that the replica had applied. For opMutate: the position of a global write.
 	at uint64 `pb:"5"`
 	// For a session: one stamp, or none if the variable is empty. For a global variable: the stamps of the regions.
 	stamps  []wire.Stamp `pb:"8,put=wire.AppendStamps,add=addStamp,type=bytes"`
 	summary Summary      `pb:"9=Hash 10=Checksum"` // for opMissingChanges and opAuditOne
-	// For opCompareHash: the number of the silo's view. For opShared and opSinceMany: see consecutiveFrom. Earlier releases send 0.
+	// For opCompareHash: the number of the silo's view. For opReplicaHashes and opSinceMany: see consecutiveFrom. Earlier releases
+	// send 0.
 	view uint64 `pb:"11"`
 }
 

@@ -15,10 +15,10 @@ import (
 )
 
 // This file has both sides of a read from another node: Client.read, and pagedReads.read at the replica. A reader that needs only
-// one fact sends a wire.Question, which the replica answers. Otherwise the reader gets the state. A state that is larger than a
-// message is sent in pages, which are cut from one encoding, so a reader never sees half of a write. The hash of the encoding is
-// the state's version, which identifies the same bytes on all replicas. If a page has a different version than the previous page,
-// it is the first page of that version, and the reader starts again.
+// a part of the state sends a partial read (a wire.Question), and gets its result. Otherwise the reader gets the state. A state
+// that is larger than a message is sent in pages, which are cut from one encoding, so a reader never sees half of a write. The
+// hash of the encoding is the state's version, which identifies the same bytes on all replicas. If a page has a different version
+// than the previous page, it is the first page of that version, and the reader starts again.
 
 const (
 	// maxEncodingsBytes limits the total size of the encodings that are retained for readers who have not read all their pages.
@@ -129,14 +129,14 @@ func (s *pagedReads) tick() {
 }
 
 // read answers opRead. If r.pages is set, the reader accepts pages, and already has the first r.from bytes of the version
-// r.version. reply.more means that more pages follow. reply.answered means that the body is the answer to r.question instead of a
+// r.version. reply.more means that more pages follow. reply.answered means that the body is the result of r.partialRead instead of a
 // state. If r.amount is not 0, a state of more than r.amount bytes is withheld. The reply then has answered set, and the state's
 // size in version.
 func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) {
 	v := s.table.get(id)
-	if l, ok := k.Lattice.(wire.AnsweringLattice); ok && len(r.question) > 0 {
+	if l, ok := k.Lattice.(wire.AnsweringLattice); ok && len(r.partialRead) > 0 {
 		var answer []byte
-		ask := func(o wire.Object) { answer, ok = l.Answer(o, r.question) }
+		ask := func(o wire.Object) { answer, ok = l.Answer(o, r.partialRead) }
 		if v != nil {
 			v.use(ask)
 		} else {
@@ -189,8 +189,8 @@ func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, e
 	return reply{body: state[start:end], version: key.version, more: end < len(state)}, nil
 }
 
-// read calls use with a copy of the object at the nearest replica, or has that replica answer the question that ctx carries. The
-// replica must have the states of the stamps in minStamps. If ctx has a wire.Tail, read waits for novelties instead: see
+// read calls use with a copy of the object at the nearest replica, or has that replica answer the partial read that ctx carries. The
+// replica must have the states of the stamps in minStamps. If ctx has a cursor (wire.Tail), read waits for novelties instead: see
 // watch_buffer.go.
 func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness,
 	use func(wire.Object), self view.SiloID, minStamps ...wire.Stamp) (appliedPos uint64, err error) {
@@ -209,8 +209,8 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness
 	// A position in a watch buffer is valid at only one replica. The pin sends the read of the state to the replica that has
 	// returned the position.
 	d.pin = new(string)
-	return 0, advanceTail(consistency.Tail, id, func(r request) (reply, error) {
-		ctx, cancel := context.WithTimeout(ctx, 2*tailTimeout)
+	return 0, advanceCursor(consistency.Tail, id, func(r request) (reply, error) {
+		ctx, cancel := context.WithTimeout(ctx, 2*longPollTimeout)
 		defer cancel()
 
 		r.guarantees = guarantees{pin: d.pin}.withFreshness(f)
@@ -225,7 +225,7 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness
 	})
 }
 
-// readState fetches the answer to the question of ctx, or else the state, page by page. appliedPos is the position of the ledger
+// readState fetches the result of the partial read in ctx, or else the state, page by page. appliedPos is the position of the ledger
 // that the replica had applied.
 func (c *Client) readState(
 	ctx context.Context, id wire.ID, after uint64, d guarantees, use func(wire.Object), self view.SiloID,
@@ -237,19 +237,19 @@ func (c *Client) readState(
 
 	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: after, pages: true, guarantees: d}
 	if d.skipRegionWait { // for Host.Export
-		r.op = opReadNow
+		r.op = opReadForExport
 	}
 
-	question := wire.QuestionOf(ctx)
-	if question != nil {
-		r.question = question.Encode()
-		if len(r.question) > c.limit-messageOverhead {
-			r.question = nil
+	partialRead := wire.QuestionOf(ctx)
+	if partialRead != nil {
+		r.partialRead = partialRead.Encode()
+		if len(r.partialRead) > c.limit-messageOverhead {
+			r.partialRead = nil
 		}
 	}
 
 	raw := wire.ConsistencyOf(ctx).Raw
-	if raw != nil && question == nil {
+	if raw != nil && partialRead == nil {
 		r.amount = uint64(raw.Max)
 	}
 
@@ -267,7 +267,7 @@ func (c *Client) readState(
 		}
 
 		if answer.answered {
-			if err := question.Answered(answer.body); err != nil {
+			if err := partialRead.Answered(answer.body); err != nil {
 				return 0, fmt.Errorf("variable %v: the answer of a replica: %w", id, &wire.DecodeFailure{Err: err})
 			}
 			return answer.at, nil
@@ -295,7 +295,7 @@ func (c *Client) readState(
 
 		r.version = answer.version
 		r.from = uint64(len(state))
-		r.question = nil
+		r.partialRead = nil
 	}
 
 	if raw != nil && len(state) > 0 {

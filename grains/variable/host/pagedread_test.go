@@ -73,7 +73,7 @@ func oldSilo(r *request) {
 	r.pages = false
 	r.version = 0
 	r.from = 0
-	r.question = nil
+	r.partialRead = nil
 }
 
 // fillBag adds elements to the bag whose state then has more than pages messages.
@@ -191,7 +191,7 @@ func TestEncodingsAreBounded(t *testing.T) {
 	require.Zero(t, s.bytes)
 }
 
-// One question about a value costs one small message, however large the state is. An old silo sends the state if a
+// A partial read of one value costs one small message, however large the state is. An old silo sends the state if a
 // message takes it, and an old client gets it.
 func TestQuestionsAreAnsweredAtTheReplica(t *testing.T) {
 	t.Parallel()

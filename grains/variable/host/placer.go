@@ -189,10 +189,10 @@ func (pl *placer) placementFor(k *wire.VariableKind, id wire.ID) *placement {
 // checkServes returns an error if this silo does not serve a variable.
 func (pl *placer) checkServes(t target) error {
 	// A frozen silo may have left. Its refusal makes the caller retry, by which time the caller has the new view.
-	if !isReplica(t.at.view, t.kind, t.id, pl.cfg.Self) && !pl.queue.frozen.Load() {
+	if !isReplica(t.placement.view, t.kind, t.id, pl.cfg.Self) && !pl.queue.frozen.Load() {
 		return fmt.Errorf("variable %v: silo %s is not a replica of it: %w", t.id, pl.cfg.Self, wire.ErrNotExecuted)
 	}
-	return pl.checkReady(t.at, t.kind, t.id)
+	return pl.checkReady(t.placement, t.kind, t.id)
 }
 
 // checkStillServes is checkServes with the current placement. Call it after waiting for the ledger, because a silo that has

@@ -32,7 +32,7 @@ func (h *Host) catchUpForProcess(ctx context.Context, t target, d guarantees) er
 	if d.catchUp == wire.One || faults.Is(faults.ProcessInputs) {
 		return nil
 	}
-	if t.at.view == nil || CheckID(t.id) != nil || h.IsDeleted(t.id) { // There is nothing to fetch.
+	if t.placement.view == nil || CheckID(t.id) != nil || h.IsDeleted(t.id) { // There is nothing to fetch.
 		return nil
 	}
 	if err := h.fence.checkToken(d.grant); err != nil {
@@ -57,7 +57,7 @@ func (h *Host) catchUpForProcess(ctx context.Context, t target, d guarantees) er
 			return fmt.Errorf("variable %v: silo %s cannot catch up with the other replicas (%v): %w", t.id, h.cfg.Self, err, wire.ErrNotExecuted)
 		}
 
-		t.at = h.placement.Load()
+		t.placement = h.placement.Load()
 	}
 }
 
@@ -65,7 +65,7 @@ var errRestarting = errors.New("most silos are still starting")
 
 // fetchFromAll pulls from every silo that is up and may have changes that a process has read or written.
 func (x *exchange) fetchFromAll(ctx context.Context, t target) error {
-	if t.at.view.IsRestarting() { // The first silo to serve after a restart gets all processes, and may lack the most changes.
+	if t.placement.view.IsRestarting() { // The first silo to serve after a restart gets all processes, and may lack the most changes.
 		return errRestarting
 	}
 
@@ -74,9 +74,9 @@ func (x *exchange) fetchFromAll(ctx context.Context, t target) error {
 
 	switch {
 	case len(silos) < wire.Majority.Of(len(replicas)): // Even a write at Majority may be left only in a follower's copy.
-		silos = liveMembers(t.at.view.Members)
+		silos = liveMembers(t.placement.view.Members)
 	case !t.canIgnoreEarlierEpochs():
-		silos = slices.DeleteFunc(liveMembers(t.at.view.Members), func(m view.Member) bool { return !t.isOrWasReplica(m.ID) })
+		silos = slices.DeleteFunc(liveMembers(t.placement.view.Members), func(m view.Member) bool { return !t.isOrWasReplica(m.ID) })
 	}
 
 	return x.fetchFrom(ctx, t, silos, len(silos))
@@ -121,7 +121,7 @@ func liveMembers(silos []view.Member) []view.Member {
 func (t target) isOrWasReplica(silo view.SiloID) bool {
 	wasReplica := func(e epoch) bool { return isReplica(e.last, t.kind, t.id, silo) }
 
-	return isReplica(t.at.view, t.kind, t.id, silo) || slices.ContainsFunc(t.at.history.epochs, wasReplica)
+	return isReplica(t.placement.view, t.kind, t.id, silo) || slices.ContainsFunc(t.placement.history.epochs, wasReplica)
 }
 
 // readForProcess reads a variable at another silo, and joins the state that was read into this silo's copy. served reports

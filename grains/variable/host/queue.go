@@ -61,8 +61,8 @@ type entry struct {
 	wasUnlogged  bool       // the delta was unlogged, so it is already visible and watchers were notified
 	storageSilos []byte     // the record for storageSilosKey, or nil if it is unchanged
 	history      []byte     // the record for historyKey, or nil if it is unchanged
-	late         []byte     // the record for lateKey, or nil if it is unchanged
-	at           *placement // the placement under which this silo accepted the delta, or nil if none was checked
+	late         []byte     // the record for lateKey (see global_late.go), or nil if it is unchanged
+	placement    *placement // the placement under which this silo accepted the delta, or nil if none was checked
 	handoverDue  bool       // this silo does not hold the variable, whose replicas may lack the delta
 	done         chan error // receives the result once, and has capacity 1; nil if no caller waits
 	pos          uint64     // on the last delta of a ledger entry, that entry's position; otherwise 0

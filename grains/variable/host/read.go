@@ -76,16 +76,16 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 			return err
 		}
 
-		// A wire.Tail (watch_buffer.go) turns the read into a wait for the next novelties. advanceTail calls read only if the
-		// watch buffer lacks the Tail's position.
+		// A cursor (wire.Tail, see watch_buffer.go) turns the read into a wait for the next novelties. advanceCursor calls read
+		// only if the watch buffer lacks the cursor's position.
 		if consistency.Tail == nil {
 			return read()
 		}
 
-		return advanceTail(consistency.Tail, id, func(r request) (reply, error) {
+		return advanceCursor(consistency.Tail, id, func(r request) (reply, error) {
 			r.applied = after
 			r.required = f.position
-			return h.tailAt(ctx, target{current, k, id}, r, func() (reply, error) { return h.watchBuffers.tail(ctx, id, r, tailTimeout) })
+			return h.pollWithPending(ctx, target{current, k, id}, r, func() (reply, error) { return h.watchBuffers.poll(ctx, id, r, longPollTimeout) })
 		}, read)
 	}, func() (err error) {
 		t := target{h.placement.Load(), k, id}

@@ -19,7 +19,7 @@ import (
 // steps come from the committer (onBatch), the transport (receive), Host.runTicker (tick) and the placer (onView). A step returns
 // effects, which are the actions that the state machine asks for. They must not block, so messages go into a buffer per peer,
 // from which a goroutine (deliver) sends them. A full buffer drops messages, and the state machine resends them. During a step,
-// the state machine calls back open, shares and isFetching.
+// the state machine calls back open, isSharedWith and isFetching.
 
 const (
 	// outboxSize is how many messages may wait for a silo's transport. The state machine resends those that are dropped.
@@ -66,7 +66,7 @@ func (rep *replicator) init() {
 	rep.machine = replica.New(replica.Config{
 		Self: nodeOf(cfg.Self), Incarnation: machine.Incarnation(cfg.Incarnation),
 		Empty: func(id wire.ID) replica.Object { return cfg.Kinds[id.Kind()].Variable().Lattice.New() },
-		Open:  rep.open, Shares: rep.shares, Fetching: rep.isFetching,
+		Open:  rep.open, Shares: rep.isSharedWith, Fetching: rep.isFetching,
 		MaxDelta: cfg.RepairLimit - messageOverhead, MaxDeltaTo: func(machine.NodeID) int { return cfg.maxUnsplit() },
 		MaxMessage: min(256<<10, maxDelta), MaxPage: min(128<<10, maxDelta),
 	})
@@ -158,9 +158,9 @@ func (rep *replicator) open(id wire.ID) (replica.Object, error) {
 	return v, rep.table.err()
 }
 
-// shares reports whether this silo and another both keep a variable, and at least one of them is its replica. Two followers do
+// isSharedWith reports whether this silo and another both keep a variable, and at least one of them is its replica. Two followers do
 // not talk to each other.
-func (rep *replicator) shares(id wire.ID, node machine.NodeID) bool {
+func (rep *replicator) isSharedWith(id wire.ID, node machine.NodeID) bool {
 	p, k := rep.peers[node], rep.cfg.Kinds[id.Kind()].Variable()
 	if p == nil || k == nil || rep.table.deleted.has(id) {
 		return false
@@ -239,7 +239,7 @@ func (rep *replicator) removePeer(node machine.NodeID) {
 // deliver passes the messages for a silo to the transport, in their order, until the peer is removed. It ignores failures,
 // because the state machine resends messages that do not arrive.
 func (rep *replicator) deliver(p *peer) {
-	var sentVersion uint64     // the version of the Seen (rollback_seen.go) that was last sent to the silo over Config.Replicas
+	var sentVersion uint64     // the version of the dependency vector (type Seen) that was last sent to the silo over Config.Replicas
 	var lastFullSend time.Time // when the complete Seen was last sent
 
 	for {
@@ -306,7 +306,7 @@ func (rep *replicator) onBatch(batch []*entry) []change {
 			current = rep.placement.Load()
 		}
 
-		if e.handoverDue || e.at != nil && e.at != current && !current.holds(rep.cfg.Kinds[e.variable.id.Kind()].Variable(), e.variable.id) {
+		if e.handoverDue || e.placement != nil && e.placement != current && !current.holds(rep.cfg.Kinds[e.variable.id.Kind()].Variable(), e.variable.id) {
 			rep.handoverDue.raise() // the variable belongs elsewhere, perhaps because the view has changed since the entry was queued
 		}
 
@@ -407,7 +407,7 @@ func (rep *replicator) unload(v *variable) bool {
 	return true
 }
 
-// markDeleted removes a variable from the state machine and records its tag as deleted, with no step of the state machine in
+// markDeleted removes a variable from the state machine and records its tombstone, with no step of the state machine in
 // between.
 func (rep *replicator) markDeleted(id wire.ID, tag commit.Tag) {
 	rep.mu.Lock()
@@ -416,7 +416,7 @@ func (rep *replicator) markDeleted(id wire.ID, tag commit.Tag) {
 	rep.table.deleted.add(tag)
 }
 
-// forgetDeleted removes variables whose tags are already recorded from the state machine. The state machine then compares all
+// forgetDeleted removes variables whose tombstones are already recorded from the state machine. The state machine then compares all
 // variables with its peers.
 func (rep *replicator) forgetDeleted(ids []wire.ID) {
 	rep.mu.Lock()

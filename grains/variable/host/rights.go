@@ -46,17 +46,17 @@ type rightsManager struct {
 }
 
 // mutate calls writer.mutate, and borrows rights if the write lacks some.
-func (rm *rightsManager) mutate(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
+func (rm *rightsManager) mutate(ctx context.Context, t target, op []byte, idempotencyID string) ([]byte, error) {
 	l, isBounded := t.kind.Lattice.(wire.LendingLattice)
 	if !isBounded {
-		return rm.writer.mutate(ctx, t, op, once)
+		return rm.writer.mutate(ctx, t, op, idempotencyID)
 	}
 
 	var lastHash uint64 // the hash before the last round
 	var reclaimed bool
 	var reclaimErr error // why the rights of departed stores were not reclaimed
 	for start, delay := time.Now(), time.Duration(0); ; delay = max(backoff.Next(delay, maxBorrowDelay), time.Millisecond) {
-		delta, err := rm.writer.mutate(ctx, t, op, once)
+		delta, err := rm.writer.mutate(ctx, t, op, idempotencyID)
 
 		// shortage.Want is what the write needs. shortage.Have is this store's rights after all queued writes.
 		shortage, isShortage := errors.AsType[*crdt.NoRights](err)
@@ -144,8 +144,8 @@ func (rm *rightsManager) borrow(ctx context.Context, t target, l wire.LendingLat
 	before := rm.table.hash(t.id)
 	rm.borrowFrom(ctx, t, l, shortage, t.replicas())
 	if rm.table.hasHash(t.id, before) {
-		isCurrentReplica := func(m view.Member) bool { return isReplica(t.at.view, t.kind, t.id, m.ID) }
-		rm.borrowFrom(ctx, t, l, shortage, slices.DeleteFunc(slices.Clone(t.at.view.Members), isCurrentReplica))
+		isCurrentReplica := func(m view.Member) bool { return isReplica(t.placement.view, t.kind, t.id, m.ID) }
+		rm.borrowFrom(ctx, t, l, shortage, slices.DeleteFunc(slices.Clone(t.placement.view.Members), isCurrentReplica))
 	}
 }
 

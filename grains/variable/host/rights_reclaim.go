@@ -105,8 +105,8 @@ func (rm *rightsManager) fetchFromAll(ctx context.Context, t target, stores []st
 		}
 
 		group.Go(func() error {
-			m, _ := memberOf(t.at.view, view.SiloID(store))
-			if !isUp(t.at.view, view.SiloID(store)) {
+			m, _ := memberOf(t.placement.view, view.SiloID(store))
+			if !isUp(t.placement.view, view.SiloID(store)) {
 				return fmt.Errorf("store %s at %s is down, and may know what was taken: start it, or remove it", store, m.Addr)
 			}
 			if _, err := rm.exchange.pullFrom(ctx, t, m.ID, wire.One, hash); err != nil {

@@ -19,9 +19,9 @@ import (
 
 // This file detects a data directory that is an outdated copy. The ledger and each store identify their changes by counters. A
 // store that is rolled back reuses those identifiers, and a replica that has the first change drops the second. Each batch
-// therefore also stores a Seen, which records the progress of the ledger and of every store whose changes are here. Hosts add
-// their Seen to their messages, because changes also arrive indirectly, through other replicas. A Seen refers only to durable
-// states, so a power failure causes no false alarm.
+// therefore also stores a dependency vector (the type Seen), which records the progress of the ledger and of every store whose
+// changes are here. Hosts add their Seen to their messages, because changes also arrive indirectly, through other replicas. A Seen
+// refers only to durable states, so a power failure causes no false alarm.
 //
 // A Seen grows with the number of stores, so only messages that can carry a delta include all of it. Comparisons include the
 // entries of their sender and their receiver (withSeenOfBothEnds), so two silos detect that one of them runs on an outdated copy
@@ -36,7 +36,7 @@ import (
 // The ledger's part of a Seen is only passed along here. Seen.Era is the ledger's restore epoch, a period in which the ledger has
 // not been rolled back. A restore epoch and a position therefore permanently identify one state.
 
-// Seen records the states of the ledger and of the stores on which the variables of one store depend.
+// Seen is a dependency vector. It records the states of the ledger and of the stores on which the variables of one store depend.
 //
 //pb:options append=Append decode=DecodeSeen
 type Seen struct {
@@ -326,7 +326,7 @@ func appendSeen(message []byte, seen Seen) []byte {
 // carriesNoDelta reports whether neither the requests of an operation nor its replies carry a delta.
 func carriesNoDelta(op uint64) bool {
 	switch op {
-	case opKeys, opHashes, opAll, opShared, opFollowing, opDigest, opCompareHash, opDiffer, opConfirmStamps, opAudit, opLost, opApplied:
+	case opKeys, opHashes, opAllHashes, opReplicaHashes, opFollowing, opDigest, opCompareHash, opDiffer, opConfirmStamps, opAudit, opLost, opApplied:
 		return true
 	default:
 		return false
@@ -396,7 +396,7 @@ func (t seenTransport) Request(ctx context.Context, dest view.SiloID, payload []
 		return nil, errUnverified
 	}
 
-	payload = t.dependencies.withSeenFor(firstOp(payload), payload, dest)
+	payload = t.dependencies.withSeenFor(peekOp(payload), payload, dest)
 	reply, err := t.Transport.Request(ctx, dest, payload)
 	if err == nil {
 		_, err = t.dependencies.mergeSeen(dest, reply)
@@ -408,12 +408,12 @@ func (t seenTransport) Request(ctx context.Context, dest view.SiloID, payload []
 // isApplicationRequest reports whether a request is an application's read or write, which clients send too. Such a request moves
 // no state between replicas, and so needs no Seen.
 func isApplicationRequest(request []byte) bool {
-	op := firstOp(request)
-	return op == opMutate || op == opPrepare || op == opRead || op == opTail
+	op := peekOp(request)
+	return op == opMutate || op == opPrepare || op == opRead || op == opPollChanges
 }
 
-// firstOp returns the operation of a request that a host or a Client has encoded.
-func firstOp(request []byte) uint64 {
+// peekOp returns the operation of a request that a host or a Client has encoded.
+func peekOp(request []byte) uint64 {
 	var first wire.Field
 	_, _ = first.Read(request, 0)
 	op, _ := plainOp(first)

@@ -15,10 +15,10 @@ import (
 // ServeRequest is the handler of the transport Requests. It answers a request of another silo's host, or of a Client; for a
 // Client, from is "". A failure is encoded in the answer, so that it keeps its type. The error is always nil.
 func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byte) ([]byte, error) {
-	// If the request has a Seen (rollback_seen.go), the reply gets one too.
+	// If the request has a dependency vector (type Seen), the reply gets one too.
 	hasSeen, err := h.dependencies.mergeSeen(from, payload)
 	// an unverified host still answers opLost, which reveals no variable and on which devices depend
-	if err != nil && (err != errUnverified || firstOp(payload) != opLost) {
+	if err != nil && (err != errUnverified || peekOp(payload) != opLost) {
 		return Refused(err), nil
 	}
 
@@ -55,7 +55,7 @@ func Fetches(payload []byte) bool {
 	}
 
 	switch r.op {
-	case opRead, opReadNow, opTail, opKeys, opHashes, opPrepare, opCompareHash, opSince:
+	case opRead, opReadForExport, opPollChanges, opKeys, opHashes, opPrepare, opCompareHash, opSince:
 		return true
 	}
 
@@ -92,10 +92,10 @@ func Operation(payload []byte) []byte {
 	return r.body
 }
 
-// Waits reports whether a request waits for the next change of a variable. For an untrusted user's session, its reply is small.
+// Waits reports whether a request waits for the next change of a variable. For an untrusted user, its reply is small.
 func Waits(payload []byte) bool {
 	r, err := decodeRequest(payload)
-	return err == nil && r.op == opTail && !r.pages
+	return err == nil && r.op == opPollChanges && !r.pages
 }
 
 // Refused encodes a reply that carries err.
@@ -110,7 +110,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 
 	switch r.op {
 	case opFollowing, opCompareHash, opDiffer, opConfirmStamps, opBorrow, opMissingChanges, opSubscription, opAudit,
-		opAuditOne, opRepair, opLost, opAdmit, opPrefix, opReadNow, opApplied, opShared:
+		opAuditOne, opRepair, opLost, opAdmit, opPrefix, opReadForExport, opApplied, opReplicaHashes:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 		}
@@ -123,8 +123,8 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opConfirmStamps:
 		h.sessions.onConfirmStamps(from, r)
 		return reply{}, nil
-	case opShared:
-		return h.catchUp.serveShared(ctx, from, r)
+	case opReplicaHashes:
+		return h.catchUp.serveReplicaHashes(ctx, from, r)
 	case opDiffer:
 		return h.exchange.serveDiffer(ctx, r)
 	case opAudit, opAuditOne, opRepair:
@@ -173,12 +173,12 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	}
 
 	id := wire.NewID(r.kind, r.key)
-	if r.op == opAll || r.op == opSince || r.op == opSinceMany {
+	if r.op == opAllHashes || r.op == opSince || r.op == opSinceMany {
 		switch {
 		case from == "":
 			return reply{}, fmt.Errorf("variable %v: only silos may catch up with silos: %w", id, wire.ErrNotExecuted)
-		case r.op == opAll:
-			return h.catchUp.serveAll(ctx, r)
+		case r.op == opAllHashes:
+			return h.catchUp.serveAllHashes(ctx, r)
 		case r.op == opSinceMany:
 			return h.catchUp.serveSinceMany(ctx, from, k, r)
 		}
@@ -209,7 +209,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.serveCompareHash(ctx, t, r)
 	case opBorrow:
 		return h.rightsManager.lend(ctx, from, t, r)
-	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:
+	case opMutate, opPrepare, opRead, opReadForExport, opPollChanges, opAdmit:
 		// An older client is not aware of zones, and may ask a silo that is not a replica: see serve_proxy.go.
 		if from == "" && h.cfg.isProxy(t) {
 			return h.serveAsProxy(ctx, t, r)
@@ -223,7 +223,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 // serveApplication answers a read or a write of an application, if this silo serves the variable.
 func (h *Host) serveApplication(ctx context.Context, t target, r request) (reply, error) {
 	// A retried write is served even by a silo that has ceased to be a replica.
-	isRetry := r.op == opMutate && r.again && r.once != "" && t.at.view != nil // no other silo has its receipt
+	isRetry := r.op == opMutate && r.again && r.once != "" && t.placement.view != nil // no other silo has its receipt
 	if err := h.placer.checkServes(t); err != nil && !isRetry {
 		return reply{}, err
 	}
@@ -239,8 +239,8 @@ func (h *Host) answerApplication(ctx context.Context, t target, r request) (answ
 	var position uint64
 	var stamps []wire.Stamp
 	switch r.op {
-	case opTail:
-		return h.tailAt(ctx, t, r, func() (reply, error) { return h.watchBuffers.serveTail(ctx, t.id, r) })
+	case opPollChanges:
+		return h.pollWithPending(ctx, t, r, func() (reply, error) { return h.watchBuffers.servePollChanges(ctx, t.id, r) })
 	case opAdmit:
 		return h.admitHere(ctx, t, r)
 	case opMutate:
@@ -273,7 +273,7 @@ func (h *Host) answerApplication(ctx context.Context, t target, r request) (answ
 			}
 			return err
 		})
-	case opReadNow:
+	case opReadForExport:
 		if err := h.awaitApplied(ctx, t.id, r.applied); err != nil {
 			return reply{}, err
 		}

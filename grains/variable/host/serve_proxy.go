@@ -16,8 +16,8 @@ import (
 
 // isProxy reports whether this silo serves clients of a variable without being a replica.
 func (c *Config) isProxy(t target) bool {
-	own, _ := memberOf(t.at.view, c.Self)
-	return own.State == view.Active && t.at.view.Zoned() && !isReplica(t.at.view, t.kind, t.id, own.ID)
+	own, _ := memberOf(t.placement.view, c.Self)
+	return own.State == view.Active && t.placement.view.Zoned() && !isReplica(t.placement.view, t.kind, t.id, own.ID)
 }
 
 // serveAsProxy forwards a client's request to a replica. A write with an idempotency id is instead made here, as at a former

@@ -116,7 +116,7 @@ func (ss *sessions) nextStamp(t target, v *variable) wire.Stamp {
 	defer ss.mu.Unlock()
 
 	ss.number = max(ss.number+1, ss.progress.now().stamp().Number)
-	s := wire.Stamp{Silo: uint64(nodeOf(ss.cfg.Self)), Run: ss.cfg.Incarnation, Number: ss.number, View: t.at.view.Number}
+	s := wire.Stamp{Silo: uint64(nodeOf(ss.cfg.Self)), Run: ss.cfg.Incarnation, Number: ss.number, View: t.placement.view.Number}
 	if !v.large.Load() { // some types hash all their elements
 		s.Hash = v.Hash() // under the lock, so that a later stamp has a later state
 	}
@@ -256,9 +256,9 @@ type epoch struct {
 // wasReplica reports whether this silo is known to have been a replica in the view of that number.
 func (t target) wasReplica(number uint64) bool {
 	wasReplicaIn := func(e epoch) bool {
-		return e.first <= number && number <= e.last.Number && isReplica(e.last, t.kind, t.id, t.at.self)
+		return e.first <= number && number <= e.last.Number && isReplica(e.last, t.kind, t.id, t.placement.self)
 	}
-	return wasReplicaIn(epoch{t.at.since, t.at.view}) || slices.ContainsFunc(t.at.epochs, wasReplicaIn)
+	return wasReplicaIn(epoch{t.placement.since, t.placement.view}) || slices.ContainsFunc(t.placement.epochs, wasReplicaIn)
 }
 
 // ensureIncludes ensures that the local state includes the state that a stamp identifies, and fetches from the stamp's silo if
@@ -296,7 +296,7 @@ func (ss *sessions) ensureIncludes(ctx context.Context, t target, s wire.Stamp) 
 	}
 
 	err := wire.ErrBehind
-	for _, m := range t.at.view.Members {
+	for _, m := range t.placement.view.Members {
 		if uint64(nodeOf(m.ID)) == s.Silo && m.Alive() {
 			_, err = ss.exchange.pullFrom(ctx, t, m.ID, wire.One, ss.table.hash(t.id), s)
 		}

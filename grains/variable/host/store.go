@@ -20,8 +20,8 @@ import (
 )
 
 // The layout of the store. Keys that begin with 0 describe the store itself: its actor (metaKey), the storage silos with which it
-// has last caught up (storageSilosKey), the count of fsyncs of each incarnation (incarnationsFrom), its Seen (seenKey), and the
-// tags of deleted variables (deletedFrom).
+// has last caught up (storageSilosKey), the count of fsyncs of each incarnation (incarnationsFrom), its dependency vector
+// (seenKey), and the tombstones of deleted variables (deletedFrom).
 //
 // The variables follow. Under its prefix, each variable has a base (a state), a log of the later deltas by sequence number, and
 // its own record, which holds the data that is private to this store. Receipts come last.
@@ -38,9 +38,9 @@ var (
 )
 
 const (
-	partBase = 'b'
-	partLog  = 'l'
-	partOwn  = 'o'
+	recordTypeBase = 'b'
+	recordTypeLog  = 'l'
+	recordTypeOwn  = 'o'
 )
 
 // prefix returns the common key prefix of a variable's records. The kind and the key are each preceded by their length, so that
@@ -62,7 +62,7 @@ func recordKey(id wire.ID, recordType byte) []byte { return append(prefix(id), r
 func logKey(id wire.ID, seq uint64) []byte { return appendLogKey(nil, id, seq) }
 
 func appendLogKey(b []byte, id wire.ID, seq uint64) []byte {
-	return binary.BigEndian.AppendUint64(append(appendPrefix(b, id), partLog), seq)
+	return binary.BigEndian.AppendUint64(append(appendPrefix(b, id), recordTypeLog), seq)
 }
 
 func parseKey(b []byte) (id wire.ID, recordType byte, seq uint64, err error) {
@@ -82,9 +82,9 @@ func parseKey(b []byte) (id wire.ID, recordType byte, seq uint64, err error) {
 	recordType = b[n]
 	b = b[n+1:]
 	switch {
-	case recordType == partLog && len(b) == 8:
+	case recordType == recordTypeLog && len(b) == 8:
 		return id, recordType, binary.BigEndian.Uint64(b), nil
-	case (recordType == partBase || recordType == partOwn) && len(b) == 0:
+	case (recordType == recordTypeBase || recordType == recordTypeOwn) && len(b) == 0:
 		return id, recordType, 0, nil
 	}
 

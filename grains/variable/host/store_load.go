@@ -138,12 +138,12 @@ func (s *store) variables(reader pebble.Reader, prefix []byte, lattice func(wire
 // variable tracks the sizes of its base and its log, and the log's sequence numbers from first to next-1.
 func (s *store) restore(v *variable, recordType byte, seq uint64, value []byte) error {
 	switch recordType {
-	case partBase:
+	case recordTypeBase:
 		if _, err := v.Join(value); err != nil {
 			return &StoreError{Dir: s.dir, Variable: v.id, What: "the stored state does not decode", OtherType: true, Err: err}
 		}
 		v.base = len(value)
-	case partLog:
+	case recordTypeLog:
 		if _, err := v.Join(value); err != nil {
 			return &StoreError{Dir: s.dir, Variable: v.id, What: fmt.Sprintf("stored delta %d does not decode", seq), OtherType: true, Err: err}
 		}
@@ -154,7 +154,7 @@ func (s *store) restore(v *variable, recordType byte, seq uint64, value []byte) 
 
 		v.log += len(value)
 		v.next = seq + 1
-	case partOwn:
+	case recordTypeOwn:
 		v.own = value
 		v.joinedOwn = value
 	}

@@ -107,9 +107,9 @@ func TestCompaction(t *testing.T) {
 	count := func() (logs, bases int) {
 		require.NoError(t, storeOf(h.store).each(storeOf(h.store).db, func(_ wire.ID, what byte, _ uint64, _ []byte) error {
 			switch what {
-			case partLog:
+			case recordTypeLog:
 				logs++
-			case partBase:
+			case recordTypeBase:
 				bases++
 			}
 
@@ -166,7 +166,7 @@ func TestStoreIsChecked(t *testing.T) {
 	w.close(0)
 
 	for name, record := range map[string][]byte{
-		"log": logKey(theBag, 77), "base": recordKey(theBag, partBase), "name": {1, 200},
+		"log": logKey(theBag, 77), "base": recordKey(theBag, recordTypeBase), "name": {1, 200},
 	} {
 		cfg := w.config(0)
 		db, err := pebble.Open("variables", &pebble.Options{FS: cfg.FS, Logger: pebbleLogger{&store{logger: cfg.Logger}}})
@@ -206,7 +206,7 @@ func TestPrefixes(t *testing.T) {
 		got, what, seq, err := parseKey(logKey(a, 1<<40))
 		require.NoError(t, err)
 		require.Equal(t, a, got)
-		require.EqualValues(t, partLog, what)
+		require.EqualValues(t, recordTypeLog, what)
 		require.EqualValues(t, 1<<40, seq)
 	}
 

@@ -26,7 +26,7 @@ type table struct {
 	written idleList                              // the small variables that have been decoded since they were written: see variable_packed.go
 	fetch   func(wire.ID, wire.Lattice) *variable // reads an unloaded variable from the store
 	readErr atomic.Pointer[error]                 // see err
-	deleted deletedTags
+	deleted tombstones
 }
 
 func newTable(fetch func(wire.ID, wire.Lattice) *variable) *table {

@@ -146,7 +146,7 @@ func (t *table) hash(id wire.ID) uint64 {
 func (t *table) hasHash(id wire.ID, hash uint64) bool { return t.hash(id) == hash }
 
 // ids yields the name of every variable, whether it is in memory or not. A variable that has been unloaded may be yielded several
-// times. A variable that was removed is left out, because an erasure may have purged its key from the disk.
+// times. A variable that was removed is left out, because Host.Purge may have erased its key from the disk.
 func (t *table) ids(yield func(wire.ID) bool) {
 	var unloaded []wire.ID
 	var lists [][]*variable // iterated after releasing the lock, which would delay writers

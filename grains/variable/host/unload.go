@@ -177,7 +177,7 @@ func shrink(b *pebble.Batch, v *variable, hooks *hooks) {
 		return
 	}
 
-	_ = b.Set(recordKey(v.id, partBase), state, nil)
+	_ = b.Set(recordKey(v.id, recordTypeBase), state, nil)
 	if v.next-v.first > 16 {
 		_ = b.DeleteRange(logKey(v.id, v.first), logKey(v.id, v.next), nil)
 		return

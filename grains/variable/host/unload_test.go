@@ -98,7 +98,7 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 	records := 0
 	require.NoError(t, storeOf(hosts[0].store).each(storeOf(hosts[0].store).db, func(_ wire.ID, what byte, _ uint64, value []byte) error {
 		records++
-		require.NotEqual(t, byte(partLog), what)
+		require.NotEqual(t, byte(recordTypeLog), what)
 		require.Less(t, len(value), 60)
 		return nil
 	}))

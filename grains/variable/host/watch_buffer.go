@@ -14,13 +14,13 @@ import (
 
 // This file is the replica's side of the Watch method of the handles in package variable. For each watched variable, the replica
 // keeps a watch buffer, which holds the latest novelties with their sequence numbers. The committer adds to it through notify.
-// The replica keeps no state per watcher. A watcher sends its position (opTail), which is a wire.Tail with the buffer's id and a
-// number. It gets the novelties after that position, or waits for the next one. If the position is not in the buffer, it reads
-// the whole state instead. advanceTail is the watcher's side of one such step.
+// The replica keeps no state per watcher. A watcher sends its position (opPollChanges), which is a cursor (wire.Tail) with the
+// buffer's id and a number. It gets the novelties after that position, or waits for the next one. If the position is not in the
+// buffer, it reads the whole state instead. advanceCursor is the watcher's side of one such step.
 
 const (
-	// tailTimeout is how long a request waits for a novelty.
-	tailTimeout = 5 * time.Second
+	// longPollTimeout is how long a request waits for a novelty.
+	longPollTimeout = 5 * time.Second
 	// maxWatchBufferBytes limits one buffer, and maxTotalWatchBufferBytes all buffers together. Each novelty counts as its length
 	// plus noveltyOverhead.
 	maxWatchBufferBytes, maxTotalWatchBufferBytes, noveltyOverhead = 1 << 20, 64 << 20, 32
@@ -119,8 +119,9 @@ var endOfBufferBody = []byte{1}
 // watcher knows. reply.version and reply.at hold the next position, and reply.more means that the watcher must read the state. If
 // there is nothing new, after returns a channel that is closed at the next novelty. It creates a buffer if there is none.
 //
-// If small is set and the novelties have more than maxUntrustedReplyBytes bytes, it returns none of them, and sets reply.answered.
-func (wb *watchBuffers) after(id wire.ID, bufferID, number uint64, limit int, small bool) (answer reply, novelties [][]byte, grown <-chan struct{}) {
+// If keepReplySmall is set and the novelties have more than maxUntrustedReplyBytes bytes, it returns none of them, and sets
+// reply.answered.
+func (wb *watchBuffers) after(id wire.ID, bufferID, number uint64, limit int, keepReplySmall bool) (answer reply, novelties [][]byte, grown <-chan struct{}) {
 	wb.mu.Lock()
 	defer wb.mu.Unlock()
 
@@ -154,7 +155,7 @@ func (wb *watchBuffers) after(id wire.ID, bufferID, number uint64, limit int, sm
 		if size > limit {
 			break
 		}
-		if small && size > maxUntrustedReplyBytes {
+		if keepReplySmall && size > maxUntrustedReplyBytes {
 			return reply{version: t.id, at: number, answered: true}, nil, nil
 		}
 	}
@@ -174,18 +175,18 @@ func (wb *watchBuffers) after(id wire.ID, bufferID, number uint64, limit int, sm
 	return answer, slices.Clone(t.novelties[number-t.first : answer.at-t.first]), nil
 }
 
-// serveTail answers opTail. request.version is the buffer's id, and request.from is the number of the next novelty. request.pages
-// marks the second request after maxUntrustedReplyBytes was exceeded, which gets the whole answer and does not wait.
-func (wb *watchBuffers) serveTail(ctx context.Context, id wire.ID, r request) (reply, error) {
+// servePollChanges answers opPollChanges. request.version is the buffer's id, and request.from is the number of the next novelty.
+// request.pages marks the second request after maxUntrustedReplyBytes was exceeded, which gets the whole answer and does not wait.
+func (wb *watchBuffers) servePollChanges(ctx context.Context, id wire.ID, r request) (reply, error) {
 	defer wb.waiting.Add(-1)
 	if wb.waiting.Add(1) > maxWaiting || r.pages {
-		return wb.tail(ctx, id, r, 0)
+		return wb.poll(ctx, id, r, 0)
 	}
-	return wb.tail(ctx, id, r, tailTimeout)
+	return wb.poll(ctx, id, r, longPollTimeout)
 }
 
-// tail returns the novelties after a position. If there are none, it waits for at most the duration wait.
-func (wb *watchBuffers) tail(ctx context.Context, id wire.ID, r request, wait time.Duration) (reply, error) {
+// poll returns the novelties after a position. If there are none, it waits for at most the duration wait.
+func (wb *watchBuffers) poll(ctx context.Context, id wire.ID, r request, wait time.Duration) (reply, error) {
 	if err := CheckID(id); err != nil {
 		return reply{}, err
 	}
@@ -197,18 +198,18 @@ func (wb *watchBuffers) tail(ctx context.Context, id wire.ID, r request, wait ti
 	}
 
 	limit := wb.cfg.Limit - messageOverhead
-	small := r.isUntrusted && !r.pages
+	keepReplySmall := r.isUntrusted && !r.pages
 	if r.resumed {
 		wb.publishing.Lock()
 	}
 
-	answer, novelties, grown := wb.after(id, r.version, r.from, limit, small)
+	answer, novelties, grown := wb.after(id, r.version, r.from, limit, keepReplySmall)
 	if r.resumed {
 		wb.publishing.Unlock()
 	} else if grown != nil && !wb.table.deleted.has(id) {
 		select {
 		case <-grown:
-			answer, novelties, _ = wb.after(id, r.version, r.from, limit, small)
+			answer, novelties, _ = wb.after(id, r.version, r.from, limit, keepReplySmall)
 		case <-time.After(wait):
 		case <-ctx.Done():
 		case <-wb.lifetime.ended:
@@ -232,10 +233,10 @@ func (wb *watchBuffers) tail(ctx context.Context, id wire.ID, r request, wait ti
 	return answer, nil
 }
 
-// tailAt answers opTail by calling serve. For a request with resumed, it first waits for everything that a read would wait for.
-// It then adds the novelties that are visible to reads but not in the buffer yet. The position does not count those novelties, so
-// they are delivered again later.
-func (h *Host) tailAt(ctx context.Context, t target, r request, serve func() (reply, error)) (reply, error) {
+// pollWithPending answers opPollChanges by calling serve. For a request with resumed, it first waits for everything that a read
+// would wait for. It then adds the novelties that are visible to reads but not in the buffer yet. The position does not count
+// those novelties, so they are delivered again later.
+func (h *Host) pollWithPending(ctx context.Context, t target, r request, serve func() (reply, error)) (reply, error) {
 	if !r.resumed {
 		return serve()
 	}
@@ -256,10 +257,10 @@ func (h *Host) tailAt(ctx context.Context, t target, r request, serve func() (re
 	return answer, err
 }
 
-// advanceTail moves a watcher's position t forward by asking one replica, and stores the novelties in t. read reads the whole
+// advanceCursor moves a watcher's position t forward by asking one replica, and stores the novelties in t. read reads the whole
 // state at the same replica, if the novelties do not suffice.
-func advanceTail(t *wire.Tail, id wire.ID, ask func(request) (reply, error), read func() error) error {
-	r := request{op: opTail, kind: id.Kind(), key: id.Key(), version: t.Trail, from: t.Number, pages: t.Now, resumed: t.Now}
+func advanceCursor(t *wire.Tail, id wire.ID, ask func(request) (reply, error), read func() error) error {
+	r := request{op: opPollChanges, kind: id.Kind(), key: id.Key(), version: t.Trail, from: t.Number, pages: t.Now, resumed: t.Now}
 	answer, err := ask(r)
 	if err == nil && answer.answered { // see maxUntrustedReplyBytes
 		r.pages = true

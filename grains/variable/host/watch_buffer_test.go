@@ -117,7 +117,7 @@ func TestWatchersBeyondTheLimitPoll(t *testing.T) {
 		})
 
 		require.Equal(t, []int64{1, 2}, []int64{next(), next()})
-		require.Equal(t, 5, w.asked[opTail])
+		require.Equal(t, 5, w.asked[opPollChanges])
 	})
 }
 
@@ -151,7 +151,7 @@ func TestASessionWaitsOnlyForSmallAnswers(t *testing.T) {
 
 		require.Less(t, u.largest, maxUntrustedReplyBytes)
 		require.Equal(t, 1, w.served(opRead), "the whole set is read once")
-		require.Equal(t, 1+4+2, w.served(opTail))
+		require.Equal(t, 1+4+2, w.served(opPollChanges))
 	})
 }
 
@@ -196,7 +196,7 @@ func TestAReaderCatchesUpWithoutWaiting(t *testing.T) {
 				tail.Now = true
 				ctx := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Tail = tail })
 				require.NoError(t, c.Read(ctx, theBag, func(wire.Object) { gotState = true }))
-				require.Less(t, time.Since(began), tailTimeout)
+				require.Less(t, time.Since(began), longPollTimeout)
 
 				return gotState
 			}

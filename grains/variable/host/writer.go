@@ -26,8 +26,8 @@ type writer struct {
 	admitter *admitter
 }
 
-// mutate applies an operation on this silo, and returns its delta. once is the write's idempotency id, if it has one.
-func (w *writer) mutate(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
+// mutate applies an operation on this silo, and returns its delta. idempotencyID is empty if the write has none.
+func (w *writer) mutate(ctx context.Context, t target, op []byte, idempotencyID string) ([]byte, error) {
 	if err := CheckID(t.id); err != nil {
 		return nil, err
 	}
@@ -36,11 +36,11 @@ func (w *writer) mutate(ctx context.Context, t target, op []byte, once string) (
 	}
 
 	enqueue := w.enqueue
-	if once != "" {
+	if idempotencyID != "" {
 		enqueue = w.enqueueOnce
 	}
 
-	e, err := enqueue(w.table.getOrCreate(t.id, t.kind.Lattice), op, t.at, once, w.admitter.newAdmission(ctx, t, w.cfg.Actor))
+	e, err := enqueue(w.table.getOrCreate(t.id, t.kind.Lattice), op, t.placement, idempotencyID, w.admitter.newAdmission(ctx, t, w.cfg.Actor))
 	if err != nil {
 		return nil, fmt.Errorf("variable %v: %w", t.id, err)
 	}
@@ -95,7 +95,7 @@ func (w *writer) enqueue(v *variable, op []byte, p *placement, receipt string, a
 		return nil, err
 	}
 
-	e := &entry{variable: v, delta: delta, own: own, at: p, isLocalWrite: true, receipt: receipt, done: make(chan error, 1)}
+	e := &entry{variable: v, delta: delta, own: own, placement: p, isLocalWrite: true, receipt: receipt, done: make(chan error, 1)}
 	e.handoverDue = !p.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // even a former replica lends rights, and accepts retries
 	if bytes.Equal(own, v.own) {
 		e.own = nil
