@@ -39,7 +39,7 @@ func (n *Node) Resolve(ctx context.Context, addrs ...string) {
 const (
 	stepLookup    = "the name server has not answered"
 	stepConnect   = "it does not accept connections"
-	stepHandshake = "it accepts connections but does not answer; if this is the second port of a silo, use the one before it"
+	stepHandshake = "it accepts connections but does not answer; if this is the Raft port of a silo, use the one before it"
 )
 
 // dialAttempt opens one connection.

@@ -107,7 +107,7 @@
 //   - store: the id of a silo's data directory. It identifies the silo regardless of its address.
 //   - secret: Config.Secret, which all silos of a cluster share.
 //   - guard: the [Guard], which performs the handshakes of a node.
-//   - Raft port ("second port" in messages): the port after a silo's own, on which it accepts the connections of its Raft logs.
+//   - Raft port: the port after a silo's own, on which it accepts the connections of its Raft logs.
 //   - role: whether a node claims in the handshake to be a silo or a client.
 //   - dialler, acceptor: the node that opens a connection, and the node that accepts it.
 //   - identity message, proof: two parts of a handshake. The identity message holds a node's identity and its intended

@@ -468,7 +468,7 @@ func readResultCode(conn net.Conn, addr string, answer []byte) error {
 	// another protocol.
 	if n, err := io.ReadFull(conn, answer); err != nil && n == 0 {
 		return wrapTLSError(addr,
-			fmt.Errorf("it accepts connections but does not answer; if this is the second port of a silo, use the one before it: %w", err))
+			fmt.Errorf("it accepts connections but does not answer; if this is the Raft port of a silo, use the one before it: %w", err))
 	} else if err != nil && answer[0] <= codeWrongProtocol {
 		return fmt.Errorf("%s: %w", addr, err)
 	}

@@ -385,7 +385,7 @@ func (m *fsmAdapter) Restore(rc io.ReadCloser) error {
 
 	point, err := readSnapshotHeader(r)
 	if err != nil {
-		return fmt.Errorf("reading a snapshot's head: %w", err)
+		return fmt.Errorf("reading a snapshot's header: %w", err)
 	}
 
 	var shared *[]sharedFile

@@ -18,7 +18,7 @@ import (
 // queue, waits until a voter has its whole log, and tells that voter to start an election. Raft's own transfer is not used: once
 // two of those have failed, a leader can reject all entries until it restarts (hashicorp/raft issue 696).
 
-var errNoSuccessor = errors.New("no other voter can take the lead")
+var errNoSuccessor = errors.New("no other voter can become the leader")
 
 // StepDown transfers leadership to another replica, before a planned shutdown. It returns nil as soon as this replica is no
 // longer the leader. Entries wait in the meantime: up to Config.Election for a voter to catch up, and as long again for its

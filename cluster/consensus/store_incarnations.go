@@ -162,7 +162,7 @@ func (r *incarnations) close() {
 func (r *incarnations) save(self Run) error {
 	if r.dir != "" {
 		if r.closed {
-			return fmt.Errorf("consensus: saving the runs of the store: %w", fs.ErrClosed)
+			return fmt.Errorf("consensus: saving the incarnations of the store: %w", fs.ErrClosed)
 		}
 
 		others := slices.SortedFunc(maps.Values(r.others), func(a, b Run) int { return compareIDs(Server{ID: a.Store}, Server{ID: b.Store}) })
@@ -175,7 +175,7 @@ func (r *incarnations) save(self Run) error {
 		err = disk.Replace(r.fsys, r.fsys.PathJoin(r.dir, incarnationsFile), disk.WithSum(append(data, '\n')))
 		r.mu.Lock()
 		if err != nil {
-			return fmt.Errorf("consensus: saving the runs of the store: %w", DiskError(r.dir, err))
+			return fmt.Errorf("consensus: saving the incarnations of the store: %w", DiskError(r.dir, err))
 		}
 	}
 

@@ -177,7 +177,7 @@ func (c *cuts) lagReason() string {
 func (c *cuts) missingReason(v *variable) string {
 	if v.waitReason == "" && v.arrived && c.holdsBack(v) {
 		if reason := c.lagReason(); reason != "" {
-			return "a group of changes keeps it behind " + reason
+			return "a group of changes makes it wait for " + reason
 		}
 	}
 

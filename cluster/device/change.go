@@ -73,7 +73,7 @@ func (m *Machine) prepare(v *variable, state wire.Object, op []byte, actor crdt.
 	case err != nil || len(delta) == 0:
 		return nil, err
 	case len(op) > m.meta.maxMessage:
-		return nil, fmt.Errorf("%w: the change has %d bytes, and the limit is %d: make it in several", wire.ErrTooLarge, len(op), m.meta.maxMessage)
+		return nil, fmt.Errorf("%w: the change has %d bytes, and the limit is %d: split it into several writes", wire.ErrTooLarge, len(op), m.meta.maxMessage)
 	}
 
 	if err := wire.WeighOperation(v.lattice, op, meter.For(m.meta.maxMessage)); err != nil { // the silo makes the same check

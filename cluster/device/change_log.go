@@ -59,7 +59,7 @@ func (m *Machine) Pending() (pending []Pending) {
 			p.Waits = m.silo.stalled
 		}
 		if p.Waits == "" && m.groups.isBlocked(v) {
-			p.Waits = "a group of changes keeps them behind " + m.Why()
+			p.Waits = "a group of changes makes them wait for " + m.Why()
 		}
 		if p.Waits == "" && v.friendChanges > 0 {
 			p.Waits = m.friends.pusher.waitingReason()

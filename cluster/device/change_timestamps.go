@@ -23,7 +23,7 @@ import (
 // refused.
 const maxTimestampWait = int64(time.Hour)
 
-const reasonFutureTimestamp = "a write of a peer is dated in the future. It waits for that time"
+const reasonFutureTimestamp = "a write of a peer has a timestamp in the future. It waits for that time"
 
 // timestampOf returns the greatest timestamp of a change, or 0 if it has none.
 func (v *variable) timestampOf(e *entry) (int64, error) {

@@ -244,7 +244,7 @@ func (rs *ranges) follow(p *prefix) {
 	case rs.vars.lattice(p.id) == nil: // this build lacks the kind, so there is nothing to wait for
 		p.current = true
 	case rs.silo.capabilities&CanFollow == 0:
-		p.current, p.problem = true, wrapReason("the silo lists no prefixes. Upgrade it", wire.ErrUnsupported)
+		p.current, p.problem = true, wrapReason("the silo does not support prefixes. Upgrade it", wire.ErrUnsupported)
 	default:
 		p.number = rs.fetcher.nextNumber()
 		p.current = false

@@ -49,7 +49,7 @@ type pusher struct {
 // minWindow is the size limit, in bytes, of the first pushes of a session.
 const minWindow = 32 << 10
 
-const errOldSilo = "the silo takes no groups of changes. Upgrade it"
+const errOldSilo = "the silo does not support groups of changes. Upgrade it"
 
 // window limits the bytes of a push, because the device has to repeat the push if it stops before the answer arrives. size is an
 // eighth of the total that the session has pushed, or at least twice the last push as long as answers arrive promptly.

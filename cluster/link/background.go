@@ -36,7 +36,7 @@ const (
 
 var (
 	errAttemptLost     = errors.New("the request or its reply was lost")
-	errBackgroundLimit = errors.New("background work has its share of the connection, and goes on when earlier calls return")
+	errBackgroundLimit = errors.New("background work has reached its limit on this connection, and resumes when earlier calls return")
 )
 
 // backgroundLimiter counts the background work in flight to each silo. An attempt may occupy a part of the connection's capacity

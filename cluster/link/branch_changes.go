@@ -42,8 +42,8 @@ type changes struct {
 	caller          *callerChanges // nil unless the caller has operations that it did not send; set before the branch is used
 }
 
-// passedBytes limits the size of the changes that a transaction sends along with each of its calls.
-const passedBytes = 64 << 10
+// maxInlineBytes limits the size of the changes that a transaction sends along with each of its calls.
+const maxInlineBytes = 64 << 10
 
 // maxOrderStep bounds the random step between two Orders away from the coordinator. Concurrent calls start from the same Order,
 // and may make equal operations, such as two increments. With equal Orders, Learn would mistake them for a single operation.
@@ -163,14 +163,14 @@ type outgoingChanges struct {
 	ticket  uint64
 }
 
-// changesToSend returns the operations to send along with a call, or none if they exceed passedBytes.
+// changesToSend returns the operations to send along with a call, or none if they exceed maxInlineBytes.
 func (b *Branch) changesToSend() outgoingChanges {
 	ops, last := b.knownOps()
 
 	size := 0
 	for _, o := range ops {
 		size += len(o.Op) + len(o.Variable.Key())
-		if size > passedBytes {
+		if size > maxInlineBytes {
 			return outgoingChanges{lastOrder: last, partial: true}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A call carries its transaction's operations on variables only while they are small (passedBytes). Otherwise the callee fetches
+// A call carries its transaction's operations on variables only while they are small (maxInlineBytes). Otherwise the callee fetches
 // the operations on a variable when it first reads that variable. So a transaction sees its own writes at any size. The price is
 // a round trip for each call's first read of each variable, even of a variable that the transaction has not changed.
 //
@@ -111,7 +111,7 @@ func (r *Router) ServeChanges(ctx context.Context, payload []byte) ([]byte, erro
 // operationOverhead is the maximum size of an operation in a message, excluding its bytes and its variable's name.
 const operationOverhead = 48
 
-// page returns the known operations of a scope from an Order on: at least one, and then up to passedBytes. Operations with
+// page returns the known operations of a scope from an Order on: at least one, and then up to maxInlineBytes. Operations with
 // the same Order stay on one page.
 func (b *Branch) page(wanted scope, from uint64) (page changesReply) {
 	ops, _ := b.knownOps()
@@ -123,7 +123,7 @@ func (b *Branch) page(wanted scope, from uint64) (page changesReply) {
 		}
 
 		size += operationOverhead + sizeID(o.Variable) + len(o.Op)
-		if n := len(page.ops); size > passedBytes && n > 0 && page.ops[n-1].Order != o.Order {
+		if n := len(page.ops); size > maxInlineBytes && n > 0 && page.ops[n-1].Order != o.Order {
 			page.more = true
 			break
 		}

@@ -638,8 +638,8 @@ func consumeCallRequest(b []byte, v *CallRequest) (err error) {
 			}
 			v.After = uint64(raw)
 		case 19:
-			if len(v.Changes) >= passedBytes {
-				return f.Errorf("more than %d changes", passedBytes)
+			if len(v.Changes) >= maxInlineBytes {
+				return f.Errorf("more than %d changes", maxInlineBytes)
 			}
 			if v.Changes, err = wire.Roomy(v.Changes, b, f); err != nil {
 				return err

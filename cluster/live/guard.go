@@ -31,7 +31,7 @@ func (g Guard) check(r *http.Request) error {
 		return nil
 	}
 
-	refusal := errors.New("the page is open to nobody")
+	refusal := errors.New("the dashboard admits nobody")
 	if g.Loopback {
 		refusal = checkLocal(r)
 		if refusal == nil {

@@ -48,7 +48,7 @@ const (
 func snapshotWithoutCluster(at time.Time, cause error) *Snapshot {
 	s := emptySnapshot(at)
 	s.Settled = true
-	s.addProblem(Critical, nil, "Open the page of another silo.", "This silo cannot show the cluster: %v.", cause)
+	s.addProblem(Critical, nil, "Open the dashboard of another silo.", "This silo cannot show the cluster: %v.", cause)
 	return s
 }
 
@@ -112,7 +112,7 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 		"which is their listening port plus one."
 	switch {
 	case len(missing) > 0 && 2*(voters-len(missing)) <= voters && (!leased || !hasLeader):
-		s.addProblem(Critical, missing, "Either the others are down, or this silo is cut off from them. Open the page of another silo to tell which.",
+		s.addProblem(Critical, missing, "Either the others are down, or this silo is cut off from them. Open the dashboard of another silo to tell which.",
 			"No majority: this silo reaches %d of %d voting silos. Calls and transactions are refused on this side.", voters-len(missing), voters)
 		return true
 	case !hasLeader:

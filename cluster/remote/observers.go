@@ -135,7 +135,7 @@ func (e *engine) resume(sess *siloSession) {
 		defer o.proxyMu.Unlock()
 
 		if err := e.reattachProxies(ctx, sess); err != nil {
-			sess.Close(fmt.Errorf("claiming the observers: %w", err)) // The next session tries again.
+			sess.Close(fmt.Errorf("reattaching the observers: %w", err)) // The next session tries again.
 		}
 	}()
 }

@@ -329,7 +329,7 @@ func TestADeviceWaitsForAStoreOnlyIfAllSilosHaveJustStarted(t *testing.T) {
 		silos = c.restartAll(silos, "data")
 		kill(2)
 		first := c.device("first", silos[0])
-		require.ErrorContains(c, first.CatchUp(ctx), "does not say how far it has come")
+		require.ErrorContains(c, first.CatchUp(ctx), "does not report its progress")
 		require.NoError(c, first.Close())
 		time.Sleep(epochs.StragglerTime)
 		require.False(c, c.isAhead("first", silos[0]))

@@ -363,7 +363,7 @@ func (in *importer) forEachRow(ctx context.Context, f func(files.Row) error, onL
 			in.summary.Skipped++
 			return nil
 		case !isState:
-			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the sort %.50q, and only states can be imported, "+
+			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the type %.50q, and only states can be imported, "+
 				"and with --variables sets, maps and registers: give --skip-others", row.Is)}
 		}
 

@@ -151,7 +151,7 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 			return ctx.Err()
 		case err = <-w.failed:
 		case <-s.vite.ended():
-			return errors.New("the page's server, Vite, has ended. Fix the error that it has printed, and start again")
+			return errors.New("the Vite development server has exited. Fix the error that it has printed, and start again")
 		case <-s.server.ended():
 			problem := s.server.failure("has ended")
 			s.stopServer()

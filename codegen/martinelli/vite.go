@@ -57,7 +57,7 @@ func (s *session) startVite(ctx context.Context) (err error) {
 		return err
 	}
 	if err := awaitReady(ctx, v.Process, "http://"+s.proxy.vite+"/@vite/client"); err != nil {
-		return fmt.Errorf("the page's server, Vite, %w. Fix the error that it has printed, and start again", err)
+		return fmt.Errorf("the Vite development server %w. Fix the error that it has printed, and start again", err)
 	}
 
 	s.vite = v

@@ -94,7 +94,7 @@ func (b Bound) Order() (compare func(x, y string) (int, error)) {
 // is in the group. Page returns the size of the group. It costs O(log g), plus O(1) per entry.
 func (o *Operator) Page(from []byte, after bool, each func(entry []byte) bool) (total int, err error) {
 	if o.node.Op != OpOrderBy {
-		return 0, fmt.Errorf("flow: node %q is a %s and has no pages; put an OrderBy behind it", o.node.Name, o.node.Op)
+		return 0, fmt.Errorf("flow: node %q is a %s and has no pages; apply an OrderBy to it", o.node.Name, o.node.Op)
 	}
 
 	defer func() {

@@ -38,7 +38,7 @@ func (g *Group[K, E]) Page(ctx context.Context, after string, size int) (page Pa
 	codec, hosted := wire.NodeCodec[flow.Entry[K, E]](kind)
 	switch {
 	case g.spec.Op != flow.OpOrderBy:
-		return page, fmt.Errorf("view %s has no pages: put a flow.OrderBy behind it", name)
+		return page, fmt.Errorf("view %s has no pages: apply a flow.OrderBy to it", name)
 	case !hosted:
 		return page, fmt.Errorf("view %s: %w: add the Shared() of its package to this node's Config.Grains", name, wire.ErrNoSuchKind)
 	case size < 1 || size > MaxPage:

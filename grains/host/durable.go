@@ -175,7 +175,7 @@ const oversizeWarningTime = time.Hour
 func (d *durableStates) examine(f *wire.Findings) {
 	for kind, failing := range d.snapshots.Range {
 		failing.(*wire.Failing).Report(f, wire.Trouble{
-			Area: wire.AreaProvider, Name: kind.(string), What: "the state of a journal fits no snapshot, so each activation folds all events since the last",
+			Area: wire.AreaProvider, Name: kind.(string), What: "a journal's state is too large for a snapshot, so each activation replays all later events",
 			Next: "Keep less in the state, or raise Config.MaxMessage and the limit of the provider",
 		})
 	}

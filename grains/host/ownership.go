@@ -175,7 +175,7 @@ func (a *activation) mayContinue(ctx context.Context) error {
 	}
 
 	if !isOwnTurn && a.gate.isFenced() { // ctx may belong to a goroutine that a fenced turn has started
-		return fmt.Errorf("%s: it was lost, or a turn that has not ended yet has lost it: %w", a.id(), wire.ErrFenced)
+		return fmt.Errorf("%s: the silo has lost the grain, now or during a turn that is still running: %w", a.id(), wire.ErrFenced)
 	}
 
 	err := a.checkGrant()

@@ -82,7 +82,7 @@ func serveAndEncode(ctx context.Context, h *Host, s *callBuffers, size int, clie
 		if !ok {
 			full := link.CallReply{
 				Status: link.StatusOverloaded,
-				Detail: "the background work of other silos has its share of Config.Calls, or of the bytes that the silo serves",
+				Detail: "the background work of other silos has reached its limit of Config.Calls, or of the bytes that the silo serves",
 			}
 			return full.Append(nil), nil
 		}

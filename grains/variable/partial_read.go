@@ -55,7 +55,7 @@ func (q readCode) encode(arguments [][]byte, mask string) []byte {
 type answerFunc[L any] func(state L, q readCode, arguments [][]byte, mask string) ([]byte, error)
 
 // errUnsupportedRead means that a type cannot answer the partial read. The replica then sends its state instead.
-var errUnsupportedRead = fmt.Errorf("no question about this type: %w", wire.ErrUnsupported)
+var errUnsupportedRead = fmt.Errorf("this type does not support the partial read: %w", wire.ErrUnsupported)
 
 // Answer implements wire.AnsweringLattice.
 func (t *typedLattice[L, O]) Answer(state wire.Object, request []byte) (answer []byte, ok bool) {

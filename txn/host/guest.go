@@ -62,7 +62,7 @@ func (c *Coordinator) RegisterFor(ctx context.Context, owner commit.Owner) (uint
 // EndFor makes the ledger forget a client's ids.
 func (c *Coordinator) EndFor(ctx context.Context, number uint64) error {
 	if _, err := c.propose(ctx, commit.End{Client: number}); err != nil {
-		return fmt.Errorf("ending the number %d: %w", number, err)
+		return fmt.Errorf("releasing the client number %d: %w", number, err)
 	}
 	return nil
 }

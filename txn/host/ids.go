@@ -134,7 +134,7 @@ func (c *Coordinator) acquireSeries(ctx context.Context, source *currentSeries) 
 			s.replacing.Store(false)
 			return s, nil
 		case err != nil:
-			return nil, fmt.Errorf("getting a number from the ledger: %w", err)
+			return nil, fmt.Errorf("getting a client number from the ledger: %w", err)
 		}
 
 		next := &series{client: before.Client, owned: owned}

@@ -91,7 +91,7 @@ func (d *FS) wrapForWriting(f vfs.File, name string) *writableFile {
 func (d *FS) dropWatermark(name string) {
 	if !d.failed() {
 		if err := d.watermarks.Renew(d.FS.PathBase(name)); err != nil {
-			d.noteFailure("drop the mark of", name, err)
+			d.noteFailure("drop the watermark of", name, err)
 		}
 	}
 }

@@ -52,8 +52,8 @@ var (
 	invalidURLClass = front.Class{Name: "AddressEnded", Status: http.StatusForbidden}
 
 	errWrongURL   = front.Refuse(invalidURLClass, "the signature is not of this file or this cluster. Ask for a new address")
-	errExpiredURL = front.Refuse(invalidURLClass, "the address has expired. Ask for a new one")
-	errRevokedURL = front.Refuse(invalidURLClass, "the address was revoked. Ask for a new one")
+	errExpiredURL = front.Refuse(invalidURLClass, "the signed URL has expired. Ask for a new one")
+	errRevokedURL = front.Refuse(invalidURLClass, "the signed URL was revoked. Ask for a new one")
 )
 
 // Secrets is what signed URLs need from a silo: see cluster/silo/internal/edges. All silos of a cluster give the same answers.
@@ -193,7 +193,7 @@ func (c *caller) serveSignedURL(ctx context.Context, w http.ResponseWriter, host
 		return err
 	}
 	if len(signature) > maxSignature {
-		return front.Refuse(front.TooLarge, "the claims of the login do not fit into an address. Download the file, or give the user fewer roles")
+		return front.Refuse(front.TooLarge, "the claims of the login do not fit into a signed URL. Download the file, or give the user fewer roles")
 	}
 
 	query := url.Values{signatureParameter: {signature}}

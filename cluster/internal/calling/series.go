@@ -84,7 +84,7 @@ func (s *Series) Next(ctx context.Context, registrar Registrar) (wire.BlockID, e
 	case s.registering <- struct{}{}:
 		defer func() { <-s.registering }()
 	case <-ctx.Done():
-		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", ctx.Err())
+		return wire.BlockID{}, fmt.Errorf("getting a client number from the ledger: %w", ctx.Err())
 	}
 
 	if id := s.nextID(registrar); !id.IsZero() {
@@ -100,7 +100,7 @@ func (s *Series) Next(ctx context.Context, registrar Registrar) (wire.BlockID, e
 		if ctx.Err() != nil {
 			s.waited += time.Since(start)
 		}
-		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", err)
+		return wire.BlockID{}, fmt.Errorf("getting a client number from the ledger: %w", err)
 	}
 
 	s.waited = 0

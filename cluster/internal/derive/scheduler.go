@@ -15,7 +15,7 @@ import (
 )
 
 // This file implements the goroutine that runs a device's processes (serve). It creates the jobs for each held key of a family,
-// picks the next job (next), runs it with a runEngine (turn.go), and handles the result (finishRun). While the node is synced, runs
+// picks the next job (next), runs it with a runEngine (run_engine.go), and handles the result (finishRun). While the node is synced, runs
 // are dry runs and overlays expire. While it is not, runs write to overlays, and the jobs whose views have changed are rerun in
 // rate-limited batches, the rounds of dataflow.Round. job.go queues jobs after changes.
 

@@ -174,7 +174,7 @@ func (s Spelling) stripThousands(cell string) (string, error) {
 		case punctuation == s.Decimal, s.Decimal == "" && punctuation == s.defaultDecimal && !s.strict:
 			return cell, nil
 		case s.Decimal == "":
-			return "", fmt.Errorf("%q may have decimals or thousands: name the decimal sign with --decimal, or remove the separator", cell)
+			return "", fmt.Errorf("%q may have decimals or thousands: name the decimal separator with --decimal, or remove the separator", cell)
 		}
 	}
 

@@ -276,7 +276,7 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	case err != nil:
 		return nil, err
 	case !k.Paged:
-		return nil, Refuse(NotFound, "view %s has no pages. Put a flow.OrderBy behind it", k.Name)
+		return nil, Refuse(NotFound, "view %s has no pages. Apply a flow.OrderBy to it", k.Name)
 	case r.Group == nil:
 		return nil, Wrong("group", "a page requires the key of its group")
 	case r.Size < 1 || r.Size > dataflow.MaxPage:
@@ -291,7 +291,7 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	readable := strings.HasPrefix(r.After, plainCursorPrefix)
 	if err == nil && strings.HasPrefix(r.After, encryptedCursorPrefix) {
 		if d.Sealer == nil {
-			return nil, Refuse(Unsupported, "this node cannot read the next of a silo's page. Ask a silo, or start again with the first page")
+			return nil, Refuse(Unsupported, "this node cannot read the cursor of a silo's page. Ask a silo, or start again with the first page")
 		}
 
 		last, readable, err = d.Sealer.Unseal(k.Name, last)
@@ -305,7 +305,7 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	}
 
 	if err != nil || !readable || !v.has(last) {
-		return nil, Wrong("after", "this is not the next of a page of this group. Start again with the first page")
+		return nil, Wrong("after", "this is not a cursor of this group. Start again with the first page")
 	}
 
 	return &page{v, wire.Query{From: last, After: true, Size: int(r.Size)}}, nil

@@ -84,7 +84,7 @@ func Decode(b []byte) (h History, err error) {
 	if len(b) > 0 {
 		err = json.Unmarshal(b, &h)
 		if err != nil {
-			return History{}, fmt.Errorf("the ledger's record of its past: %w", err)
+			return History{}, fmt.Errorf("decoding the ledger's restore history: %w", err)
 		}
 	}
 

@@ -62,7 +62,7 @@ func consumeRequest(b []byte, v *request) (err error) {
 			v.to = string(raw)
 		case 3:
 			if len(v.versionVector) >= commit.MaxOrigins {
-				return f.Errorf("more than %d has", commit.MaxOrigins)
+				return f.Errorf("more than %d version vector", commit.MaxOrigins)
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {

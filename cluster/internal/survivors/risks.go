@@ -42,7 +42,7 @@ func (r *Report) Risks() []string {
 
 	for _, survivor := range r.Survivors {
 		if survivor.Removed {
-			add("The silo of %s had been removed from the cluster. Its data may be old, and it may have given its variables away.", survivor.Dir)
+			add("The silo of %s had been removed from the cluster. Its data may be old, and it may have handed its variables over to other silos.", survivor.Dir)
 		}
 	}
 
@@ -56,7 +56,7 @@ func (r *Report) Risks() []string {
 		add("Writes to variables that reached only those silos are lost. So is each variable whose replicas were all there, "+
 			"which requires a replica count of at most %d (the default is %d).", len(r.Lost), view.DefaultReplicas)
 		add("The rights to bounded counters are withheld until you run siloctl return-rights for each of those silos. " +
-			"What they took unseen can then be taken again.")
+			"Amounts that they consumed without the survivors' knowledge can then be consumed again.")
 	}
 
 	add("A log does not record which entries were committed, so all take effect. " +

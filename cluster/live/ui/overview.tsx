@@ -98,7 +98,7 @@ export function Overview() {
 const noAnswerProblem = (failure: string): Problem => ({
   severity: "critical",
   text: "The silo that serves this page does not answer.",
-  advice: `The data shown is out of date. Open the page of another silo. (${failure})`,
+  advice: `The data shown is out of date. Open the dashboard of another silo. (${failure})`,
 });
 
 const totals = {

@@ -37,7 +37,7 @@ func (t *runEngine) Call(_ context.Context, grain wire.ID, _ wire.Invocation) er
 
 // Atomic implements wire.Engine.
 func (t *runEngine) Atomic(context.Context, wire.Closure) error {
-	return t.unsupported("begins an atomic block")
+	return t.unsupported("begins a transaction")
 }
 
 // Mutate implements wire.Engine: a run whose key is elsewhere, or whose silo has no lease, writes nothing.
@@ -255,7 +255,7 @@ func (t *sharedValueEngine) Keys(_ context.Context, family string) ([]string, er
 
 // Atomic implements wire.Engine.
 func (t *sharedValueEngine) Atomic(context.Context, wire.Closure) error {
-	return t.unsupported("begins an atomic block")
+	return t.unsupported("begins a transaction")
 }
 
 // Follow implements wire.Engine.

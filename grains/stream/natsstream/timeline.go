@@ -467,7 +467,7 @@ func (l *log) writeCheckpoint(ctx context.Context, stream string) error {
 	return err
 }
 
-var errShifted = errors.New("the stream has gone back, and its positions have changed")
+var errShifted = errors.New("the stream was rolled back, and its positions have changed")
 
 // examineLosses reports the streams that have recently lost events, or turned out to be shared. l.mu is held.
 func (l *log) examineLosses(f *wire.Findings) {

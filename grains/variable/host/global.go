@@ -108,7 +108,7 @@ func (h *Host) writeGlobal(ctx context.Context, t target, d guarantees, op []byt
 			err = h.fence.admit(d.grant)
 		}
 		if limit := h.cfg.Limit - messageOverhead; len(prepared) > limit {
-			err = fmt.Errorf("%w: one change has %d bytes, the limit is %d: make it in several", wire.ErrTooLarge, len(prepared), limit)
+			err = fmt.Errorf("%w: one change has %d bytes, the limit is %d: split it into several writes", wire.ErrTooLarge, len(prepared), limit)
 		}
 
 		return commit.Operation{Variable: t.id, Op: prepared, At: appliedPos}, err

@@ -250,7 +250,7 @@ func (ls *lister) keysAt(ctx context.Context, m view.Member, k *wire.VariableKin
 	for ; ; r.body = append([]byte(keys[len(keys)-1]), 0) {
 		page, err := ls.remote.ask(ctx, m.ID, r.append(nil))
 		if errors.Is(err, wire.ErrUnsupported) {
-			return nil, fmt.Errorf("silo %s lists no prefixes. Upgrade it", m.Addr)
+			return nil, fmt.Errorf("silo %s does not support prefixes. Upgrade it", m.Addr)
 		}
 
 		err = firstError(err, page.items.each(func(i item) { keys = append(keys, i.key) }))

@@ -164,7 +164,7 @@ func (h *Host) Lost(ctx context.Context, p Progress) (bool, error) {
 
 		answer, err := h.remote.ask(ctx, m.ID, request{op: opLost, guarantees: guarantees{stamps: []wire.Stamp{p.stamp()}}}.append(nil))
 		if err != nil && !isErrorReply(err) {
-			return false, fmt.Errorf("silo %s does not say how far it has come: %w", m.Addr, err)
+			return false, fmt.Errorf("silo %s does not report its progress: %w", m.Addr, err)
 		}
 
 		return answer.more, nil

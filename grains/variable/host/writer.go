@@ -89,7 +89,7 @@ func (w *writer) enqueue(v *variable, op []byte, p *placement, receipt string, a
 		return nil, err
 	}
 	if limit := w.cfg.Limit - messageOverhead; len(delta) > limit {
-		return nil, fmt.Errorf("%w: one change of it has %d bytes, the limit is %d: make it in several", wire.ErrTooLarge, len(delta), limit)
+		return nil, fmt.Errorf("%w: one change of it has %d bytes, the limit is %d: split it into several writes", wire.ErrTooLarge, len(delta), limit)
 	}
 	if hasChanges, err := checkDelta(v.lattice, delta); err != nil || !hasChanges {
 		return nil, err

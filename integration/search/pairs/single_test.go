@@ -59,7 +59,7 @@ func TestAJournalGoesOnWithAStateThatFitsNoSnapshot(t *testing.T) {
 			return strings.Join(report.Warnings, "\n")
 		}
 
-		const warning = "the state of a journal fits no snapshot"
+		const warning = "a journal's state is too large for a snapshot"
 		require.NotContains(t, write(3), warning)
 		require.Contains(t, write(1), warning)
 

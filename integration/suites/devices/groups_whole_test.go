@@ -111,7 +111,7 @@ func TestAGroupIsNotShownWhileAVariableCannotBeFetched(t *testing.T) {
 		deliver(ctx, t, d)
 		require.Equal(t, "a|", notesOf(ctx, d, "todo", "done"))
 		require.Contains(t, d.Status().Waits, "the directory is down")
-		require.ErrorContains(t, d.Hold(ctx, Clicks.At(d, "moves")), "a group of changes keeps it behind variable notes/done")
+		require.ErrorContains(t, d.Hold(ctx, Clicks.At(d, "moves")), "a group of changes makes it wait for variable notes/done")
 		require.True(t, must(Lonely.At(d, "other").Contains(ctx, "news")), "no group changes that family")
 
 		require.NoError(t, Notes.At(d, "todo").Add(ctx, "b"))

@@ -72,7 +72,7 @@ func TestBadCursorsAndSizesAreRefused(t *testing.T) {
 		_, err = dataflow.In(c, newest, "south").Page(ctx, first.Next, 1)
 		require.ErrorContains(t, err, "is not the Next of a page of this group")
 		_, err = dataflow.In(c, top, 0).Page(ctx, "", 1)
-		require.ErrorContains(t, err, "put a flow.OrderBy behind it")
+		require.ErrorContains(t, err, "apply a flow.OrderBy to it")
 
 		_, err = dataflow.In(c, flow.OrderBy("unlisted", odd, parity, ascending), 0).Page(ctx, "", 1)
 		require.ErrorIs(t, err, grains.ErrNoSuchKind)

@@ -33,7 +33,7 @@ const (
 	advicePlace  = "Put //grain:place ledger above its implementation"
 	advicePlan   = "If the warning remains, give each transaction a plan with txn.Planned"
 	adviceGroup  = "First keep the grains of each transaction in one ledger, with //grain:group: see docs/ledgers.md"
-	reasonPinned = "a move could end its timers, observers or streams"
+	reasonPinned = "a move could end its timers, observers or iterators"
 )
 
 // Advice implements the Placement of package txn/host.
@@ -109,7 +109,7 @@ func (o spreadReason) explain() (reason, remedy string) {
 	case spreadReasonBuild:
 		return "another silo's build has other fields or directives for a kind in its transactions", "Finish the deployment"
 	case spreadReasonPinned:
-		return "a move could end timers, observers or streams of a kind in its transactions", advicePlace
+		return "a move could end timers, observers or iterators of a kind in its transactions", advicePlace
 	case spreadReasonPools:
 		return "too many sets of kinds are placed separately already", advicePlace
 	case spreadReasonHost:

@@ -97,7 +97,7 @@ func (s *Record) Enter(ctx context.Context) error {
 			if conflict != nil {
 				return conflict
 			}
-			return fmt.Errorf("silo: entering this build in the ledger: %w (%w)", err, context.Cause(ctx))
+			return fmt.Errorf("silo: registering this build in the ledger: %w (%w)", err, context.Cause(ctx))
 		}
 	}
 }

@@ -70,7 +70,7 @@ func injectFaults(ctx context.Context, b *demoCluster, out io.Writer) error {
 	}{
 		{"messages from " + nameOf(1) + " to " + nameOf(2) + " are lost", func() { b.drop(1, 2) }},
 		{nameOf(last) + " is killed", func() { b.kill(last) }},
-		{nameOf(0) + ", which serves the page, is cut off", func() { b.cutOff(0) }},
+		{nameOf(0) + ", which serves the dashboard, is cut off", func() { b.cutOff(0) }},
 	}
 
 	for i := 0; sleep(ctx, faultFreeTime); i++ {

@@ -44,11 +44,11 @@ func (r refusingEngine) Keys(_ context.Context, family string) ([]string, error)
 }
 
 func (r refusingEngine) Atomic(context.Context, wire.Closure) error {
-	return r.refuse("begins an atomic block")
+	return r.refuse("begins a transaction")
 }
 
 func (r refusingEngine) Outcome(context.Context, wire.BlockID) (wire.Outcome, error) {
-	return 0, r.refuse("asks about an atomic block")
+	return 0, r.refuse("asks about a transaction")
 }
 
 func (r refusingEngine) Hosted(name string) (wire.Kind, bool) {
