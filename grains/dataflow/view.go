@@ -201,26 +201,26 @@ func (v *View[E]) use(ctx context.Context, use func(viewCopy)) error {
 // useCopy calls use with the copy of a view. If requireComplete is true, it fails while variables of the view's sources are
 // unreachable.
 func useCopy(ctx context.Context, engine wire.Engine, name string, requireComplete bool, use func(viewCopy)) error {
-	replica, err := engine.Follow(ctx, name)
+	followed, err := engine.Follow(ctx, name)
 	if err != nil {
 		return err
 	}
 
 	typed := func(m any) { use(m.(viewCopy)) }
-	sessionReplica, supportsSessions := replica.(wire.Stamped)
-	completeReplica, checksCompleteness := replica.(completeCopy)
+	sessionCopy, supportsSessions := followed.(wire.Stamped)
+	checkedCopy, checksCompleteness := followed.(completeCopy)
 	switch s := wire.ConsistencyOf(ctx).Session; {
 	case supportsSessions && s != nil:
 		// A read with a session token must not show an older state than the token has recorded. UseIn checks that. If the view
 		// must also be complete, that is checked afterwards.
-		err = sessionReplica.UseIn(ctx, s, typed)
+		err = sessionCopy.UseIn(ctx, s, typed)
 		if err == nil && checksCompleteness && requireComplete {
-			err = completeReplica.UseWhole(func(any) {})
+			err = checkedCopy.UseWhole(func(any) {})
 		}
 	case checksCompleteness && requireComplete:
-		err = completeReplica.UseWhole(typed)
+		err = checkedCopy.UseWhole(typed)
 	default:
-		replica.Use(typed)
+		followed.Use(typed)
 	}
 
 	return err

@@ -213,7 +213,7 @@ func (h *Host) callHere(ctx context.Context, site *callSite, target wire.ID,
 
 		h.awaitSuccessor(ctx, a)
 		h.endWaits.endWait(waitingAct)
-		// OnDeactivate may wait for the attempt's lock. The end of the attempt need not cancel ctx, because a goroutine may use a
+		// OnDeactivate may wait for the attempt's lock. The end of the attempt might not cancel ctx, because a goroutine may use a
 		// context of its own.
 		if r.branch != nil && r.branch.Err() != nil {
 			return true, nil, r.refuseAttemptOver(target)

@@ -60,7 +60,7 @@ func NewMeter(kinds map[string]wire.Kind) *Meter {
 // MayMove reports whether the grains of a kind may be co-located with the ledger's leader. They must have only transactional
 // state, and no directive for their placement. The kind may be nil.
 //
-// A kind with ordered methods must not be co-located either. One silo lacks the capacity for the queues of all others, so a move
+// A kind with ordered methods must not be co-located. One silo lacks the capacity for the queues of all others, so a move
 // could lose calls.
 func MayMove(k *wire.GrainKind) bool {
 	return k != nil && !HasPlacement(k) && !k.Sealed && !k.HasOrdered() && k.Impl != nil && isOnlyStates(reflect.PointerTo(k.Impl))

@@ -10,7 +10,7 @@ import (
 
 // A method that returns an iterator runs on a goroutine of its own, in the turns of the calls that ask for elements. wire.Streams
 // implements that, and this file has the methods that it needs from the activation. The gate keeps the open iterators, so an
-// activation with an open iterator is not idle. "Stream" in exported names means an open iterator, not a stream of events.
+// activation with an open iterator is not idle. "Stream" in this file means an open iterator, not a stream of events.
 //
 // A pull is a call that asks for elements. If its reply is sent while the method is still running, wire.Streams calls Keep. The
 // turn then outlasts the call, until the method blocks in yield (turn.holdCount; see activation.leave). Further pulls take no

@@ -6,7 +6,7 @@
 package statetest
 
 // For maintainers: statetest.go has the test cases for every provider, list.go those for a state.Lister, forget.go those for a
-// state.Fencer, and late.go those for saves that reach the storage after they have timed out.
+// state.Fencer, and late.go those for saves that reach the storage after the caller has given up.
 //
 // # Terms
 //

@@ -265,7 +265,7 @@ package variable
 //     field base.engine is something else: the wire.Engine of a place.
 //   - An encoding is an element, a key or a value as this build encodes it.
 //   - A mask lists the fields of an element that a build knows.
-//   - A partial read (wire.Question) asks a replica for a single fact, which it sends instead of its state.
+//   - A partial read (wire.Question) asks for a single fact, which the replica sends instead of its state.
 //   - A probe is an insertion of one placeholder. It tells a writer where in a text or list its insertion attaches.
 //   - A novelty is the part of a delta that was new to a state.
 //   - The past of an operation (wire.Past) is the changes that other transactions made to the variable before the operation takes

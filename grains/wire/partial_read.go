@@ -3,21 +3,21 @@ package wire
 import "context"
 
 // Both types here are passed in the context of Engine.Read, and save work when a reader needs only a part of a variable. A
-// Question is a query, whose result a remote replica sends in place of its whole state. A Concern is a change filter, with which a
-// process runs again only for the changes that matter to it.
+// Question is a partial read, whose result a remote replica sends in place of its whole state. A Concern is a change filter, with
+// which a process runs again only for the changes that matter to it.
 
-// Question is a query for a part of a variable. A replica on another silo answers it instead of sending the whole state.
+// Question is a partial read of a variable. A replica on another silo answers it instead of sending the whole state.
 type Question struct {
-	// Encode returns the query in the encoding of the variable's type, or nil if the state has to be read.
+	// Encode returns the request in the encoding of the variable's type, or nil if the state has to be read.
 	Encode func() []byte
 	// Answered is called with a replica's answer. The function that Engine.Read was given is then not called.
 	Answered func(answer []byte) error
 }
 
-// AnsweringLattice is a Lattice that answers queries ([Question]) about its states.
+// AnsweringLattice is a Lattice that answers partial reads ([Question]) of its states.
 type AnsweringLattice interface {
 	Lattice
-	// Answer returns false for a query that this build or type does not know. It does not modify state.
+	// Answer returns false for a partial read that this build or type does not know. It does not modify state.
 	Answer(state Object, question []byte) (answer []byte, ok bool)
 }
 
@@ -40,7 +40,7 @@ func ConcernOf(ctx context.Context) Concern {
 
 type questionKey struct{}
 
-// WithQuestion returns the context for a read that sends the query q. If q is nil, the read fetches the state.
+// WithQuestion returns the context for the partial read q. If q is nil, the read fetches the state.
 func WithQuestion(ctx context.Context, q *Question) context.Context {
 	return context.WithValue(ctx, questionKey{}, q)
 }
