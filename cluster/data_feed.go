@@ -15,9 +15,9 @@ var ErrFeedPosition = records.ErrPosition
 // sagas store in the ledgers, and no variables. It is for one goroutine at a time, and works until its Operator is closed.
 //
 // It omits the events of streams, kinds whose generated code has no schema, and data that a provider other than the ledger keeps.
-// A full resync, in which the feed delivers all current values from scratch, skips intermediate values, so keep a history in a
-// journal. The change for a new event of a journal repeats some earlier events. A deleted journal disappears gradually as its
-// grain removes the events, newest first.
+// A full resync (a "fresh copy" in the manual) delivers all current values from scratch. It skips intermediate values, so keep a
+// history in a journal. The change for a new event of a journal repeats some earlier events. A deleted journal disappears
+// gradually as its grain removes the events, newest first.
 //
 // While a feed is being read, a silo keeps the changes of the last 15 minutes in memory, up to 64 MiB of all kinds. Its replicas
 // of ledgers share that memory, and each has at least 4 MiB. A change counts with its whole value and up to 300 bytes more. A

@@ -21,8 +21,8 @@ import (
 // goroutine, in the order of the log. Other goroutines read its progress, and wait for positions, under fsmAdapter.mu. The
 // first failure of the replica is kept here too: after it, nothing is applied any more.
 
-// FSM is the state machine that a group replicates. Its methods are called
-// from one goroutine, but those of the Capture that Snapshot returns are not.
+// FSM is the state machine that a group replicates. Its methods are called from one goroutine. The methods of the Capture that
+// Snapshot returns run concurrently with them.
 type FSM interface {
 	// Apply applies one committed entry and returns the result for its proposer. It must be deterministic: it must not use a
 	// clock, randomness or any outside state. position counts entries from 1 and is the same on every replica. After a restart,

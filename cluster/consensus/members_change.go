@@ -237,7 +237,7 @@ func (g *Group) classifyChange(err error, index, baseVersion uint64) error {
 		return classify(err, g.leaderOtherThanSelf())
 	case index == 0 && errors.Is(err, raft.ErrRaftShutdown):
 		return ErrClosed
-	case index == 0: // the checks in changeMembers have excluded raft's other reasons to refuse, so the log has a newer configuration
+	case index == 0: // buildRequest (see changeMembers) has excluded raft's other reasons to refuse, so the log has a newer configuration
 		members, _ := g.memberTracker.members()
 		return &MembersChanged{Decided: baseVersion, Now: members.Version}
 	}

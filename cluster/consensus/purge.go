@@ -106,8 +106,8 @@ func (g *Group) purgeMemory(ctx context.Context, advance func(context.Context) e
 	return g.storage.log.DeleteRange(first, upTo)
 }
 
-// purge deletes the log up to upTo, which is the last index of a file. It fails if a snapshot or a log file whose index is at
-// most upTo remains afterwards.
+// purge deletes the log up to upTo, which is the last index of a file. It fails if a snapshot at or before upTo remains
+// afterwards, or a log file that begins at or before upTo.
 func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
 	// compactionLimit returns the last index that neither a retained snapshot nor a transfer needs in the log.
 	if snapshots.compactionLimit() <= upTo {

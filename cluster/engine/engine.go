@@ -273,7 +273,7 @@ type Door struct {
 	// starts another incarnation.
 	copies     *copies.Set
 	copiesOnce sync.Once
-	// While the Barrier is closed, the Door refuses all requests except calls of grains. A client's router refuses those instead.
+	// While the Barrier is closed, the Door refuses all requests except calls of grains. On a client, the router refuses the calls.
 	wire.Barrier
 }
 

@@ -159,10 +159,10 @@
 //
 // # Postponed calls
 //
-// Blocked calls that exceed the limit under "Memory" are postponed, the youngest first, so that they do not delay other calls.
-// Each goes back to the ledger for as long as it has waited so far, from five seconds to five minutes, and keeps its count of
-// attempts. That costs a write for each grain that stores such calls. A postponed call stays unloaded even if its receiver
-// becomes free.
+// If more calls wait for a retry or for a busy grain than "Memory" allows, the youngest are postponed, so that they do not delay
+// other calls. Each goes back to the ledger for as long as it has waited so far, from five seconds to five minutes, and keeps its
+// count of attempts. That costs a write for each grain that stores such calls. A postponed call stays unloaded even if its
+// receiver becomes free.
 //
 // # Metrics
 //

@@ -24,7 +24,7 @@ import (
 // ErrInUse means that a purge has timed out waiting for readers of the old data.
 var ErrInUse = errors.New("a backup or a long scan still reads the old states")
 
-// A purge checks at most purgeAttempts times whether the readers of old tables have finished.
+// Each step of a purge, such as a compaction or a check that old tables have no readers, is attempted at most purgeAttempts times.
 const purgeAttempts, purgeDelay = 100, 300 * time.Millisecond
 
 // Purge removes deleted records from the files of a database. The database needs a small MaxManifestFileSize, and must have no range keys.
