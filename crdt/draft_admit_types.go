@@ -17,7 +17,7 @@ import (
 //	checkStamp     A write must be able to win, and an untrusted timestamp must not be far ahead
 //	refuseUnseen   Refuses a write that refers to changes which this state lacks. Another replica may admit it
 //	shouldDrop     Calls refuseUnseen if the dots' actor may still write (a.Member). Otherwise it is true once
-//	               the write has more than maxLost such runs of dots
+//	               the write refers to more than maxLost unseen runs of replicas that have left the cluster
 
 func (s *Set[E]) admit(state *Set[E], a *Admission) {
 	a.checkObserved(s.Context(), state.Context())

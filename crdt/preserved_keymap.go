@@ -181,8 +181,8 @@ func (m keyMap[K, V]) keysWithVariants(yield func(K) bool) {
 func (m keyMap[K, V]) len() int {
 	n := len(m.canonical)
 	for k := range m.keysWithVariants {
-		_, alsoPlain := m.canonical[k]
-		n += boolInt(!alsoPlain)
+		_, alsoCanonical := m.canonical[k]
+		n += boolInt(!alsoCanonical)
 	}
 
 	return n

@@ -361,7 +361,7 @@ func (b *Block) Resolved(r Result) Verdict {
 	case Conflict:
 		return Verdict{Action: Again, Stale: r.Stale, After: r.After, Err: ErrConflict}
 	case Aborted, Refused:
-		// If this transaction is a part of a call that has ended, the result names that call instead of the transaction.
+		// If the call that caused this transaction has ended, the result names that call instead of the transaction.
 		if r.Attempt.ID != b.id {
 			return Verdict{Action: Fail, Err: ErrCallOver}
 		}

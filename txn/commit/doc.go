@@ -66,7 +66,8 @@
 //     which may be silos too. An [Owner] identifies the principal that may use a client number, or that a device belongs to.
 //   - A [Cut] is a snapshot read: the versions of a set of states at one moment.
 //   - The coordinating ledger of a transaction (Home in exported names) is the one whose log decides its two-phase commit.
-//   - A branch of a transaction (Share in exported names) is the part of its decision that concerns one ledger.
+//   - A branch of a transaction (Share in exported names) is the part of its decision that concerns one ledger. It is
+//     unrelated to link.Branch, which txn/host uses for the context of an attempt.
 //   - A prepare is a branch that a ledger has voted to commit, and whose outcome it awaits ([Prepare]). A commit is settled once
 //     all participating ledgers have applied that outcome ([Settled]).
 //   - The decision of a transaction that spans ledgers is identified by its hash, a [Sum]. A [Tally] counts the transactions that
