@@ -44,7 +44,7 @@ func (p Plan) Version() view.Pair {
 type Steps interface {
 	// StepAtAny runs a step on any silo that can run it.
 	StepAtAny(ctx context.Context, request records.Erase) (records.Erased, error)
-	// StepAtAll runs a step on all silos, one after the other, and returns their answers by silo.
+	// StepAtAll runs a step on all silos, one after the other, and returns their answers by store id.
 	StepAtAll(ctx context.Context, request records.Erase) (map[string]records.Erased, error)
 }
 
