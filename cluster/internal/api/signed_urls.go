@@ -51,7 +51,7 @@ const (
 var (
 	invalidURLClass = front.Class{Name: "AddressEnded", Status: http.StatusForbidden}
 
-	errWrongURL   = front.Refuse(invalidURLClass, "the signature is not of this file or this cluster. Ask for a new address")
+	errWrongURL   = front.Refuse(invalidURLClass, "the signature is not of this file or this cluster. Ask for a new signed URL")
 	errExpiredURL = front.Refuse(invalidURLClass, "the signed URL has expired. Ask for a new one")
 	errRevokedURL = front.Refuse(invalidURLClass, "the signed URL was revoked. Ask for a new one")
 )
