@@ -282,7 +282,7 @@ func (l *Layout[S]) digest(s *S, fine bool) []byte {
 	return l.sideTable.get(s).append(b, 2*maxSnapshotBytes) // the digest includes the opaque parts themselves, up to this many bytes
 }
 
-// Since implements Lattice.Since. The answer is as exact as those of the fields. Bytes that are not the digest of
+// Since implements Lattice.Since. The returned delta is minimal if those of the fields are. Bytes that are not the digest of
 // such a struct give a *DecodeError.
 func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 	message := l.name + "Digest"

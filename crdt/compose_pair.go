@@ -182,7 +182,7 @@ func (p *Pair[A, B]) digest(fine bool) []byte {
 	return appendBytes(b, 3, partDigest(p.Second(), fine))
 }
 
-// Since implements Lattice. The answer is exact if the answers of both parts are.
+// Since implements Lattice. The returned delta is minimal if those of both parts are.
 func (p *Pair[A, B]) Since(digest []byte) (*Pair[A, B], error) {
 	ds, err := decodePartDigests("PairDigest", digest, 2)
 	if err != nil {

@@ -259,7 +259,7 @@ func (r *reader) counts() (row CounterRow) {
 // Digest implements Lattice. It is the encoding of the rows: no shorter digest could identify them.
 func (c *Counter) Digest() []byte { return c.Append(nil) }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (c *Counter) Since(digest []byte) (*Counter, error) {
 	return sinceEncoded(c, digest, DecodeCounter, "CounterDigest")
 }

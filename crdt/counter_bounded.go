@@ -360,7 +360,7 @@ func (r *reader) boundedRow(a Actor) (row countVector) {
 // Digest implements Lattice. It is the encoding of the rows: no shorter digest could identify them.
 func (c *BoundedCounter) Digest() []byte { return c.Append(nil) }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (c *BoundedCounter) Since(digest []byte) (*BoundedCounter, error) {
 	return sinceEncoded(c, digest, DecodeBoundedCounter, "BoundedCounterDigest")
 }

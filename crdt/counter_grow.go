@@ -175,7 +175,7 @@ func DecodeGCounter(b []byte) (*GCounter, error) {
 // Digest implements Lattice. It is the encoding of the numbers: no shorter digest could identify them.
 func (c *GCounter) Digest() []byte { return c.Append(nil) }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (c *GCounter) Since(digest []byte) (*GCounter, error) {
 	return sinceEncoded(c, digest, DecodeGCounter, "GCounterDigest")
 }

@@ -250,7 +250,7 @@ func (r *reader) lexRow() (row LexRow) {
 // Digest implements Lattice. It is the encoding of the rows: no shorter digest could identify them.
 func (c *LexCounter) Digest() []byte { return c.Append(nil) }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (c *LexCounter) Since(digest []byte) (*LexCounter, error) {
 	return sinceEncoded(c, digest, DecodeLexCounter, "LexCounterDigest")
 }

@@ -219,7 +219,7 @@ func DecodeResetCounter(b []byte) (*ResetCounter, error) {
 // Digest implements Lattice. It is the encoding of the rows: no shorter digest could identify them.
 func (c *ResetCounter) Digest() []byte { return c.Append(nil) }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (c *ResetCounter) Since(digest []byte) (*ResetCounter, error) {
 	return sinceEncoded(c, digest, DecodeResetCounter, "ResetCounterDigest")
 }

@@ -12,9 +12,9 @@ import (
 )
 
 // This file has the digest code that the types without dots share: RegisterMap, GMap, and the types of set_twophase_state.go. With up to
-// maxListedEntries entries, a digest lists its entries, and the answer is exact. Beyond that, entries are grouped into buckets by
-// the hash of their key, about 16 per bucket, and the digest has the sum of each bucket's hashes. Since then answers with all
-// entries of each bucket whose sum differs. A fine digest has fewer buckets, and an invertible Bloom lookup table
+// maxListedEntries entries, a digest lists its entries, and the returned delta is minimal. Beyond that, entries are grouped into
+// buckets by the hash of their key, about 16 per bucket, and the digest has the sum of each bucket's hashes. Since then answers
+// with all entries of each bucket whose sum differs. A fine digest has fewer buckets, and an invertible Bloom lookup table
 // (digest_bloom.go) that identifies exactly which entries differ, if there are few of them.
 
 const (

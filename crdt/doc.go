@@ -19,7 +19,7 @@
 //
 // # Example
 //
-// Two replicas of a set of strings. Each has its own identity ([Actor]), and its owner keeps the [Minter]:
+// Two replicas of a set of strings. Each has its own replica id ([Actor]), and its owner keeps the [Minter]:
 //
 //	laptop, phone := crdt.NewSet[string](), crdt.NewSet[string]()
 //	onLaptop := &crdt.Minter{Actor: 1}
@@ -62,20 +62,20 @@
 //
 // # What is pure, and what is trusted
 //
-// Everything here is pure: no I/O, no clock, no goroutine. Time, identities and counters are arguments. No type is
+// Everything here is pure: no I/O, no clock, no goroutine. Time, replica ids and counters are arguments. No type is
 // safe for concurrent use while it is changed. Reading or joining a delta does not change it.
 //
-// An operation type ([SetOp], [CounterOp], [RegisterOp], [RegisterMapOp]) describes a change that has no identity yet. Prepare
+// An operation type ([SetOp], [CounterOp], [RegisterOp], [RegisterMapOp]) describes a change that has no replica id yet. Prepare
 // reads from the state what the operation needs. Effect creates the delta later, at another replica, which only needs its own
 // [Minter], [CounterRow] or replica id. Transactions record operations. All types, and compositions of them, can also be changed
-// by a draft, which is a delta without an identity; see [Operation].
+// by a draft, which is a delta without a replica id; see [Operation].
 //
 // If another build has written elements with different fields, a state preserves their original bytes: see [Codec] and [Layout].
 //
 // Otherwise decoders are strict. They never panic, and use memory within a small multiple of the input's length. Input that they
 // accept is then trusted: forged dots, rows and timestamps converge like any others. A program that receives states must itself
-// check who may write under which identity, and how far a timestamp may be ahead of the clock. Drafts are checked more closely
-// than states: Effect refuses changes under any identity but the draft's ([ForeignChange]), and [Admit] checks the rest of the
+// check who may write under which replica id, and how far a timestamp may be ahead of the clock. Drafts are checked more closely
+// than states: Effect refuses changes under any replica id but the draft's ([ForeignChange]), and [Admit] checks the rest of the
 // draft against a state.
 //
 // The design follows "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018) and "Efficient
@@ -150,7 +150,7 @@ package crdt
 // Package grains/variable wraps these types as variables. Silos, the ledger and devices use the types mostly through that
 // package, and do all locking. A change to a variable takes these steps:
 //
-//  1. The writer runs mutators on a copy of the state, with a placeholder for its identity. The result is a draft (draft.go).
+//  1. The writer runs mutators on a copy of the state, with a placeholder for its replica id. The result is a draft (draft.go).
 //  2. A replica checks the draft against its state (draft_admit.go), and Observe adds timestamps.
 //  3. Effect turns the draft into a delta under the id of that replica, or of the ledger (draft_effect.go, draft_effect_compose.go).
 //  4. All replicas join the delta. A replica that has missed deltas sends a digest, and receives the result of Since.
@@ -191,7 +191,7 @@ package crdt
 //	principal    the user or service on whose behalf a client or a device acts
 //	build        one compiled version of an application. Builds may differ in the fields of their types
 //	digest       a summary of a state, which a replica sends to learn what it lacks (Lattice.Digest)
-//	answer       the delta that Since returns for a digest. It is exact if it has only what the digest's sender lacks
+//	answer       the delta that Since returns for a digest. It is minimal if it has only what the digest's sender lacks
 //	repair       sending a digest and joining the answer, to make up for lost deltas (anti-entropy)
 //	here         at the local replica, whose method is running. The remote replica has sent the digest or the delta
 //	bucket       the entries whose key hashes share a prefix. A large digest has one sum per bucket (digest_buckets.go)

@@ -6,15 +6,15 @@ import (
 	"math"
 )
 
-// A draft is a delta that has no identity yet. It lets a client, a device or a transaction change a variable without being a
+// A draft is a delta that has no replica id yet. It lets a client, a device or a transaction change a variable without being a
 // replica. The writer runs mutators on a copy of the state, with placeholders: NewDraft's minter for dots, its id (draftActor)
 // for rows, and DraftTime for timestamps. The draft is encoded like any delta. At a replica, Observe adds the information that
-// only a replica has. Effect then replaces the placeholders with the identity of that replica, or of the ledger. Every type and
+// only a replica has. Effect then replaces the placeholders with the id of that replica, or of the ledger. Every type and
 // every composition can be changed this way, and needs no operation type. The operation types that do exist, such as [SetOp], can
 // be prepared without a copy of the state.
 //
 // A draft may refer to dots of other actors that it has observed, such as the dots that it removes. Effect leaves these
-// unchanged. It refuses a new change under any identity but the draft's: see ForeignChange.
+// unchanged. It refuses a new change under any replica id but the draft's: see ForeignChange.
 
 // DraftTime is the timestamp of writes in a draft. It is above every other timestamp, so the draft's write always
 // wins in the draft. Observe replaces it by a replica's timestamp.
@@ -24,8 +24,8 @@ const DraftTime int64 = math.MaxInt64
 // of one draft into a single delta, but never join two drafts before both have taken effect.
 func NewDraft() *Minter { return &Minter{Actor: draftActor, draft: true} }
 
-// NewDraftOf returns NewDraft's minter if the lattice is an [Operation]. The deltas of any other lattice must not need an
-// identity. For such a lattice, it returns a minter without a replica id, which panics with the reason if it is used.
+// NewDraftOf returns NewDraft's minter if the lattice is an [Operation]. The deltas of any other lattice must not need a
+// replica id. For such a lattice, it returns a minter without a replica id, which panics with the reason if it is used.
 func NewDraftOf[L Lattice[L]]() *Minter {
 	var none L
 	if _, ok := any(none).(Operation[L]); ok {
@@ -35,7 +35,7 @@ func NewDraftOf[L Lattice[L]]() *Minter {
 }
 
 // Operation is implemented by lattices whose drafts can take effect. All types of this package implement it. The Effect of your
-// own lattice can return the receiver if its deltas need no identity.
+// own lattice can return the receiver if its deltas need no replica id.
 type Operation[L any] interface {
 	// Effect returns the delta that the receiver, a draft, produces under the id of m's replica, or nil if it changes nothing.
 	// own is the part of the state that the replica stores durably for itself: its rows, and in compositions the dots that it has
@@ -69,9 +69,9 @@ func (e *NotWritten) Error() string {
 	return fmt.Sprintf("crdt: a draft names what replica %d never wrote: make drafts by the minter of NewDraft", e.Actor)
 }
 
-// ForeignChange means that a draft holds a change under an identity other than the draft's: a live dot, a row or a write of a
+// ForeignChange means that a draft holds a change under a replica id other than the draft's: a live dot, a row or a write of a
 // replica. Only that replica knows which of its dots are unused and what its rows contain. If the change were accepted, another
-// change might use the same identity, and one of the two would be lost.
+// change might use the same replica id, and one of the two would be lost.
 type ForeignChange struct{ Actor Actor }
 
 // Error names the replica whose id was used, and says what to do.
@@ -195,7 +195,7 @@ func (m *Minter) rollback(saved minterCheckpoint) {
 }
 
 // CheckDraft returns an error if no replica at all could apply the draft. Call it before the draft is sent. Errors: *NoEffect if
-// the draft changes a part whose type is not an [Operation], *ForeignChange if it holds a change under another identity than the
+// the draft changes a part whose type is not an [Operation], *ForeignChange if it holds a change under another replica id than the
 // draft's, and [ErrOverflow] if its amounts exceed a counter's row.
 //
 // state is the state from which the draft was made, or a later one. It is the least state if the draft was made

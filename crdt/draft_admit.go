@@ -295,7 +295,7 @@ func (a *Admission) checkStamp(s stamp, current int64) stamp {
 	return s
 }
 
-// admitter is implemented by the types of this package whose drafts have identities. The state may be nil.
+// admitter is implemented by the types of this package whose drafts have replica ids. The state may be nil.
 type admitter[L any] interface{ admit(state L, a *Admission) }
 
 // Admit compares a draft with a state, which may be nil and is not changed. It costs a walk over the draft. A type from another

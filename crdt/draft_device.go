@@ -32,7 +32,7 @@ func (a Actor) IsOpening() bool { return a >= FirstOpening && a < 2*FirstOpening
 // OnDevice reports whether a is an actor of a device: that of an incarnation, or an overlay.
 func (a Actor) OnDevice() bool { return a >= FirstOverlay && a < 2*FirstOpening }
 
-// Naming specifies the identity under which one change of a device takes effect, and records what the change does. Pass it to
+// Naming specifies the replica id under which one change of a device takes effect, and records what the change does. Pass it to
 // [Minter.Name] before the change's Effect. Edge nodes and the ledger use it; applications do not need it.
 type Naming struct {
 	// After is the counter after which the dots of the change begin, unless the minter is already past it.

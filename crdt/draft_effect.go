@@ -7,7 +7,7 @@ import (
 )
 
 // This file has the Effect and Observe methods of the types that are not compositions; see draft.go. In each Effect the receiver
-// is the draft, m has the identity under which it takes effect, and own is the state that this actor stores for itself. The steps
+// is the draft, m has the replica id under which it takes effect, and own is the state that this actor stores for itself. The steps
 // are:
 //
 //  1. If m only inspects the draft (admitOnly, options.walk), return without a delta.
@@ -360,7 +360,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 	return orNil(delta), nil
 }
 
-// checkActors refuses additions under any identity other than the draft's. It allows the amounts of other actors that a reset has
+// checkActors refuses additions under any replica id other than the draft's. It allows the amounts of other actors that a reset has
 // observed.
 func (c *ResetCounter) checkActors(m *Minter, own *ResetCounter) (err error) {
 	c.rowList().eachActor(func(a Actor, t countVector) bool {
@@ -454,7 +454,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 	return boundedOf(delta.rows), nil
 }
 
-// checkActors refuses increments, decrements and transfers under any identity other than the draft's. Outside CheckDraft it
+// checkActors refuses increments, decrements and transfers under any replica id other than the draft's. Outside CheckDraft it
 // allows transfers by replicas other than m's, because Observe has added them.
 func (c *BoundedCounter) checkActors(m *Minter, own *BoundedCounter) error {
 	for _, r := range c.rowList() {
@@ -561,7 +561,7 @@ func (m *RegisterMap[K, V]) Effect(minter *Minter, own *RegisterMap[K, V]) (_ *R
 	return orNil(out), nil
 }
 
-// The deltas of the remaining types need no identity, so a draft is its own delta.
+// The deltas of the remaining types need no replica id, so a draft is its own delta.
 
 // Effect implements Operation.
 func (s *GSet[E]) Effect(*Minter, *GSet[E]) (*GSet[E], error) { return orNil(s), nil }

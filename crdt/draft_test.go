@@ -481,7 +481,7 @@ func TestRightsOfDrafts(t *testing.T) {
 	require.ErrorContains(t, err, "have 2 transferred by a replica that has more")
 }
 
-// Who has no Effect has no identity, and is not advised to take one.
+// Who has no Effect has no replica id, and is not advised to take one.
 func TestDraftsOfTypesWithoutEffect(t *testing.T) {
 	t.Parallel()
 

@@ -9,7 +9,7 @@ import (
 )
 
 // GFlag is a boolean that stays on once it is on. See GSet for the paper. The zero GFlag is off, and nil reads as off. A delta
-// needs no identity, so a transaction records the delta itself. A GFlag is not safe for concurrent use while it is being changed.
+// needs no replica id, so a transaction records the delta itself. A GFlag is not safe for concurrent use while it is being changed.
 // Every operation costs O(1).
 type GFlag struct{ on bool }
 
@@ -96,7 +96,7 @@ func (r *reader) bool() bool {
 // Digest implements Lattice: the encoding.
 func (f *GFlag) Digest() []byte { return f.Append(nil) }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (f *GFlag) Since(digest []byte) (*GFlag, error) {
 	return sinceEncoded(f, digest, DecodeGFlag, "GFlag")
 }

@@ -95,7 +95,7 @@ func DecodeDWFlag(b []byte) (*DWFlag, error) {
 // Digest implements Lattice: context and live dots.
 func (f *DWFlag) Digest() []byte { return f.inner().digestDots() }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (f *DWFlag) Since(digest []byte) (*DWFlag, error) {
 	delta, err := f.inner().sinceDots(digest)
 	return (*DWFlag)(delta), err

@@ -96,7 +96,7 @@ func DecodeEWFlag(b []byte) (*EWFlag, error) {
 // Digest implements Lattice: context and live dots.
 func (f *EWFlag) Digest() []byte { return f.inner().digestDots() }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (f *EWFlag) Since(digest []byte) (*EWFlag, error) {
 	delta, err := f.inner().sinceDots(digest)
 	return (*EWFlag)(delta), err

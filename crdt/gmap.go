@@ -217,7 +217,7 @@ func (m *GMap[K, L]) Hash() uint64 { return m.keyStates().hashes().sum() }
 // per key.
 func (m *GMap[K, L]) Digest() []byte { return m.keyStates().digest(m.entryMap().size()) }
 
-// Since implements Lattice. If the digest lists keys, the answer is exact if the answers of the values are. If it has buckets,
+// Since implements Lattice. If the digest lists keys, the returned delta is minimal if those of the values are. If it has buckets,
 // the answer is all entries of the buckets that differ.
 func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 	d, err := decodeKeyDigest(digest)

@@ -278,7 +278,7 @@ func (g *Graph[V]) Hash() uint64 { return g.items().Hash() }
 // Digest implements Lattice. See Set.Digest.
 func (g *Graph[V]) Digest() []byte { return g.items().Digest() }
 
-// Since implements Lattice. It is as exact as Set.Since, and costs the same.
+// Since implements Lattice. The returned delta is minimal in the same cases as for Set.Since, and the cost is the same.
 func (g *Graph[V]) Since(digest []byte) (*Graph[V], error) {
 	s, err := g.items().Since(digest)
 	return graphOf(s), err

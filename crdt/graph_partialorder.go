@@ -377,7 +377,7 @@ func (o *PartialOrder[E]) Hash() uint64 { return o.inner().hash() }
 // each.
 func (o *PartialOrder[E]) Digest() []byte { return o.inner().digest(false) }
 
-// Since implements Lattice. If the digest is of at most 256 adds and removes, the answer is exact. Otherwise it is
+// Since implements Lattice. If the digest is of at most 256 adds and removes, the returned delta is minimal. Otherwise it is
 // all adds and removes of the buckets that differ.
 func (o *PartialOrder[E]) Since(digest []byte) (*PartialOrder[E], error) {
 	facts, err := o.inner().since(digest)

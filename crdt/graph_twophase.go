@@ -178,7 +178,7 @@ func (g *TwoPhaseGraph[V]) Hash() uint64 { return g.inner().hash() }
 // Digest implements Lattice. With up to 256 items, it has 8 bytes for each, and with more it has about half a byte for each.
 func (g *TwoPhaseGraph[V]) Digest() []byte { return g.inner().digest(false) }
 
-// Since implements Lattice. If the digest is of at most 256 items, the answer is exact. Otherwise it is all items of
+// Since implements Lattice. If the digest is of at most 256 items, the returned delta is minimal. Otherwise it is all items of
 // the buckets that differ.
 func (g *TwoPhaseGraph[V]) Since(digest []byte) (*TwoPhaseGraph[V], error) {
 	items, err := g.inner().since(digest)

@@ -12,7 +12,7 @@ package crdt
 //	                   gets its empty part from the Codec.
 //	Effect             to be changed by a draft, as variables of a cluster and transactions do: see [Operation].
 //	                   Without it, they refuse the part with *NoEffect. It may return the receiver if deltas need no
-//	                   identity.
+//	                   replica id.
 //	Observe            if a draft of it needs the replica's state or clock: see [Observer].
 //	MarshalJSON        to have a JSON form other than its String.
 //

@@ -247,7 +247,7 @@ func (m *ORMap[K, S]) Hash() uint64 { return m.keys().Hash() }
 // Digest implements Lattice. It contains the context and the live dots, as Set.Digest does.
 func (m *ORMap[K, S]) Digest() []byte { return m.keys().Digest() }
 
-// Since implements Lattice. It is as exact as Set.Since, and costs the same.
+// Since implements Lattice. The returned delta is minimal in the same cases as for Set.Since, and the cost is the same.
 func (m *ORMap[K, S]) Since(digest []byte) (*ORMap[K, S], error) {
 	dots, err := m.keys().Since(digest)
 	if dots == nil || err != nil {

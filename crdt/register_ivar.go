@@ -14,7 +14,7 @@ import (
 // Writing a value that differs from the present one is refused with *IVarConflict and changes nothing. Replicas that do not know
 // of each other can still write two values. Then Get returns *IVarConflict at each replica that has received both. The state no
 // longer contains the two values: to report them, keep what Get returned before a Join, and what was joined. A delta needs no
-// identity, so a transaction records the delta itself.
+// replica id, so a transaction records the delta itself.
 //
 // Values are the same if their canonical bytes are. A variable that compares or hashes values needs the codec that NewIVar was
 // given. A zero IVar takes the codec of the first state that is joined into it, and nil reads as empty. Values are not copied and
@@ -225,7 +225,7 @@ func (x *IVar[V]) Digest() []byte {
 	return appendUint(b, 3, uint64(boolInt(x.InConflict())))
 }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (x *IVar[V]) Since(digest []byte) (*IVar[V], error) {
 	var hash uint64
 	assigned, conflict := false, false

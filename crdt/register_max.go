@@ -3,7 +3,7 @@ package crdt
 import "cmp"
 
 // MaxRegister holds the largest value that was written. If two values compare as equal, but their canonical bytes differ, the one
-// with the larger bytes stays. A delta needs no identity, so a transaction records the delta itself.
+// with the larger bytes stays. A delta needs no replica id, so a transaction records the delta itself.
 //
 // The order and the codec come from NewMaxRegister or NewMaxRegisterFunc. All replicas must use the same order. A zero
 // MaxRegister takes both from what is joined into it, and cannot be written before that. nil reads as empty. Values are not
@@ -95,7 +95,7 @@ func DecodeMaxRegisterFunc[V any](b []byte, codec Codec[V], compare func(a, b V)
 // Digest implements Lattice. It is the encoded value, because a hash would not tell which of two values is larger.
 func (r *MaxRegister[V]) Digest() []byte { return r.inner().digest() }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (r *MaxRegister[V]) Since(digest []byte) (*MaxRegister[V], error) {
 	x, err := r.inner().since(digest, "MaxRegister", 1)
 	return (*MaxRegister[V])(x), err

@@ -3,7 +3,7 @@ package crdt
 import "cmp"
 
 // MinRegister holds the smallest value that was written. If two values compare as equal, but their canonical bytes differ, the
-// one with the smaller bytes stays. A delta needs no identity, so a transaction records the delta itself.
+// one with the smaller bytes stays. A delta needs no replica id, so a transaction records the delta itself.
 //
 // The order and the codec come from NewMinRegister or NewMinRegisterFunc. All replicas must use the same order. A zero
 // MinRegister takes both from what is joined into it, and cannot be written before that. nil reads as empty. Values are not
@@ -95,7 +95,7 @@ func DecodeMinRegisterFunc[V any](b []byte, codec Codec[V], compare func(a, b V)
 // Digest implements Lattice. It is the encoded value, because a hash would not tell which of two values is smaller.
 func (r *MinRegister[V]) Digest() []byte { return r.inner().digest() }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (r *MinRegister[V]) Since(digest []byte) (*MinRegister[V], error) {
 	x, err := r.inner().since(digest, "MinRegister", -1)
 	return (*MinRegister[V])(x), err

@@ -186,7 +186,7 @@ func DecodeMVRegister[V any](b []byte, codec Codec[V]) (*MVRegister[V], error) {
 // Digest implements Lattice: context and live dots.
 func (r *MVRegister[V]) Digest() []byte { return r.inner().digestDots() }
 
-// Since implements Lattice; the answer is exact.
+// Since implements Lattice; the returned delta is minimal.
 func (r *MVRegister[V]) Since(digest []byte) (*MVRegister[V], error) {
 	delta, err := r.inner().sinceDots(digest)
 	return r.wrap(delta), err

@@ -83,9 +83,9 @@ func appendFixed64(b []byte, num protowire.Number, v uint64) []byte {
 	return protowire.AppendFixed64(b, v)
 }
 
-// Since implements Lattice. If the digest lists entries, the answer is exact, with two exceptions. If two different values have
-// the same stamp, the value here is sent, even if the other one is larger. An entry with updates is also sent if it differs. If
-// the digest has buckets, the answer is all entries of the buckets that differ. See also [FineDigest].
+// Since implements Lattice. If the digest lists entries, the returned delta is minimal, with two exceptions. If two different
+// values have the same stamp, the value here is sent, even if the other one is larger. An entry with updates is also sent if it
+// differs. If the digest has buckets, the answer is all entries of the buckets that differ. See also [FineDigest].
 func (m *RegisterMap[K, V]) Since(digest []byte) (*RegisterMap[K, V], error) {
 	d, err := decodeMapDigest(digest)
 	if err != nil || m.IsEmpty() {

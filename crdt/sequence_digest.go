@@ -17,8 +17,8 @@ func (s *sequence[E]) digest() []byte {
 	return appendFixed64(b, 5, s.hash())
 }
 
-// since implements Since. The answer is exact, unless a writer has used an id twice. The hash reveals this once both sides have
-// the same ids, and the answer is then the whole state.
+// since implements Since. The returned delta is minimal, unless a writer has used an id twice. The hash reveals this once both
+// sides have the same ids, and the answer is then the whole state.
 func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
 	var placed, known, dead Context
 	var hash uint64

@@ -236,18 +236,18 @@ func (o *positionIndex) setVisible(r Run, visible bool, chars []char) {
 
 			part := Run{r.Actor, rest.From, min(rest.To, leaf.From+leafBits-1)}
 			skip := rest.From - leaf.From
-			mask, wide := lowBits(part.length())<<skip, uint64(0)
+			mask, supplementary := lowBits(part.length())<<skip, uint64(0)
 			if chars != nil {
-				wide = wideBits(chars[part.From-r.From:part.To-r.From+1]) << skip
+				supplementary = supplementaryBits(chars[part.From-r.From:part.To-r.From+1]) << skip
 			}
 			if o.onVisibilityChange != nil {
 				o.onVisibilityChange(part, o.offsetOf(leaf, part.From), visible)
 			}
 
 			if visible {
-				o.setBits(leaf, leaf.visible|mask, leaf.wide|wide)
+				o.setBits(leaf, leaf.visible|mask, leaf.supplementary|supplementary)
 			} else {
-				o.setBits(leaf, leaf.visible&^mask, leaf.wide&^wide)
+				o.setBits(leaf, leaf.visible&^mask, leaf.supplementary&^supplementary)
 			}
 
 			rest.From = part.To + 1

@@ -27,7 +27,7 @@ type indexNode struct {
 	Run
 	// A leaf has two bits for each of its first leafBits ids: whether the id is visible, and whether its character takes two
 	// UTF-16 code units. Later ids of the leaf are never visible.
-	visible, wide uint64
+	visible, supplementary uint64
 }
 
 // nodeID is an index in positionIndex.nodes, where 0 is unused. Indexes replace pointers because, in WebAssembly, garbage
@@ -53,9 +53,9 @@ type offset struct{ pos, units int }
 
 func (a offset) plus(b offset) offset { return offset{a.pos + b.pos, a.units + b.units} }
 
-func countBits(visible, wide uint64) offset {
+func countBits(visible, supplementary uint64) offset {
 	n := bits.OnesCount64(visible)
-	return offset{n, n + bits.OnesCount64(wide)}
+	return offset{n, n + bits.OnesCount64(supplementary)}
 }
 
 // lowBits returns a mask of the n lowest bits. All bits are set if n is 64 or more.
@@ -142,10 +142,10 @@ func (o *positionIndex) siblingsOf(n *indexNode) (siblings []nodeID, i int) {
 }
 
 // setBits replaces the bits of a leaf, and corrects the totals up to the root.
-func (o *positionIndex) setBits(leaf *indexNode, visible, wide uint64) {
-	change := countBits(visible, wide).plus(offset{-leaf.total.pos, -leaf.total.units})
+func (o *positionIndex) setBits(leaf *indexNode, visible, supplementary uint64) {
+	change := countBits(visible, supplementary).plus(offset{-leaf.total.pos, -leaf.total.units})
 	leaf.visible = visible
-	leaf.wide = wide
+	leaf.supplementary = supplementary
 
 	for n := leaf; n.self != 0; n = &o.nodes[n.parent] {
 		n.total.pos += change.pos
@@ -184,7 +184,7 @@ func (o *positionIndex) next(n *indexNode, direction int, matches func(*indexNod
 // offsetOf returns the number of visible ids and code units before the id with the given counter in the leaf n.
 func (o *positionIndex) offsetOf(n *indexNode, counter uint64) offset {
 	before := lowBits(counter - n.From)
-	total := countBits(n.visible&before, n.wide&before)
+	total := countBits(n.visible&before, n.supplementary&before)
 	for ; n.parent != 0; n = &o.nodes[n.parent] {
 		siblings, i := o.siblingsOf(n)
 		for _, other := range siblings[:i] {
@@ -215,10 +215,10 @@ func (o *positionIndex) find(target int, inUnits bool) (*indexNode, Dot) {
 		}
 	}
 
-	// Step over the leaf's visible ids, lowest bit first. A wide character takes two units.
+	// Step over the leaf's visible ids, lowest bit first. A supplementary character takes two units.
 	for rest := n.visible; ; rest &= rest - 1 {
 		target--
-		if inUnits && n.wide&rest&-rest != 0 {
+		if inUnits && n.supplementary&rest&-rest != 0 {
 			target--
 		}
 
@@ -270,9 +270,9 @@ func (o *positionIndex) split(leaf *indexNode, counter uint64) *indexNode {
 
 	rest := indexNode{Run: Run{leaf.Actor, counter, leaf.To}, left: leaf.left, right: leaf.right.plus(headLength)}
 	rest.visible = leaf.visible >> headLength
-	rest.wide = leaf.wide >> headLength
-	rest.total = countBits(rest.visible, rest.wide)
-	o.setBits(leaf, leaf.visible&lowBits(headLength), leaf.wide&lowBits(headLength))
+	rest.supplementary = leaf.supplementary >> headLength
+	rest.total = countBits(rest.visible, rest.supplementary)
+	o.setBits(leaf, leaf.visible&lowBits(headLength), leaf.supplementary&lowBits(headLength))
 	leaf.To, o.leaves.at(leaf.head()).To = counter-1, counter-1
 
 	return o.insert(rest, leaf.self, forwards)

@@ -254,8 +254,8 @@ func (l *List[T]) Hash() uint64 { return l.core().hash() }
 // Digest implements Lattice. It has a few bytes for each writer, and for each run of deleted ids.
 func (l *List[T]) Digest() []byte { return l.core().digest() }
 
-// Since implements Lattice. The answer is exact. If a writer has used an id twice, repair takes a second digest, whose answer is
-// the whole state.
+// Since implements Lattice. The returned delta is minimal. If a writer has used an id twice, repair takes a second digest, whose
+// answer is the whole state.
 func (l *List[T]) Since(digest []byte) (*List[T], error) {
 	missing, err := l.core().since(digest)
 	return l.withItems(missing), err
@@ -271,8 +271,8 @@ func (l *List[T]) Parts() []*List[T] {
 }
 
 // Effect implements Operation. The ids stay as their writer assigned them; see [Pen].
-func (l *List[T]) Effect(m *Minter, own *List[T]) (*List[T], error) {
-	if l.IsEmpty() || admitOnly(l, own, m) {
+func (l *List[T]) Effect(m *Minter, replicaState *List[T]) (*List[T], error) {
+	if l.IsEmpty() || admitOnly(l, replicaState, m) {
 		return nil, nil
 	}
 	delta, err := l.core().effect(m)

@@ -146,8 +146,8 @@ func (l *MovableList[T]) Parts() []*MovableList[T] {
 }
 
 // Effect is like [List.Effect].
-func (l *MovableList[T]) Effect(m *Minter, own *MovableList[T]) (*MovableList[T], error) {
-	return movableResult(l.asList().Effect(m, own.asList()))
+func (l *MovableList[T]) Effect(m *Minter, replicaState *MovableList[T]) (*MovableList[T], error) {
+	return movableResult(l.asList().Effect(m, replicaState.asList()))
 }
 
 // Signed is like [List.Signed].

@@ -13,20 +13,20 @@ import (
 // sequence_index.go finds positions. This file adds what is specific to characters: UTF-8 in the encoding, and positions in
 // UTF-16.
 
-// Text is a string that several writers edit at once. Every insertion and deletion survives. Passages (consecutive characters
+// Text is a string that several writers edit at once. Every insertion and deletion survives. Runs (consecutive characters
 // of one writer) that are typed at one position at the same time do not interleave, forwards or backwards. The zero Text is empty
 // and ready for use.
 //
 // Positions count code points. Each character has an id, a [Dot] of its writer. A deleted character leaves the state. Its id and
-// its place stay, which takes a few bytes for each passage. A character that arrives before the one at which it was typed is
+// its place stay, which takes a few bytes for each run. A character that arrives before the one at which it was typed is
 // hidden until that character arrives.
 //
-// An edit or a join costs O(log n) for each passage that it changes. The first read after Clone or DecodeText builds an index.
+// An edit or a join costs O(log n) for each run that it changes. The first read after Clone or DecodeText builds an index.
 // Copy a Text with Clone: a copy of the struct shares its state.
 //
 // The order is that of Fugue (Weidner and Kleppmann, "The Art of the Fugue", 2023). A dishonest writer can give one insertion two
 // positions, by sending each to a different replica. It then counts as typed into the empty text, and so appears before or after
-// other passages. What others have attached to it moves with it, in its order. Nothing is hidden or lost.
+// other runs. What others have attached to it moves with it, in its order. Nothing is hidden or lost.
 type Text struct {
 	s any // a *sequence[char], or nil; see charsIn
 }
@@ -60,8 +60,8 @@ type TextChange struct {
 // char is the element of a Text.
 type char rune
 
-// firstWide is the first character that takes two UTF-16 code units.
-const firstWide = 0x10000
+// firstSupplementary is the first supplementary character. Such characters take two UTF-16 code units.
+const firstSupplementary = 0x10000
 
 func (c char) compare(o char) int                        { return cmp.Compare(c, o) }
 func (c char) appendHashed(b []byte) []byte              { return utf8.AppendRune(b, rune(c)) }
@@ -78,15 +78,15 @@ func (char) read(dest []char, live *spans[[]char], r Run) []char {
 	return dest
 }
 
-// wideBits returns a bitmap of the characters that take two UTF-16 code units. chars has at most 64 characters.
-func wideBits(chars []char) (wide uint64) {
+// supplementaryBits returns a bitmap of the supplementary characters in chars, which has at most 64 characters.
+func supplementaryBits(chars []char) (bitmap uint64) {
 	for i, c := range chars {
-		if c >= firstWide {
-			wide |= 1 << uint(i)
+		if c >= firstSupplementary {
+			bitmap |= 1 << uint(i)
 		}
 	}
 
-	return wide
+	return bitmap
 }
 
 func charsOf(text string) ([]char, error) {
@@ -260,8 +260,8 @@ func (t *Text) PrepareEdits(m *Minter, edits ...TextEdit) (*Text, error) {
 	return textOf(delta), err
 }
 
-// Inserted returns the characters that a delta holds, in reading order. A delta does not determine the order of passages that
-// have older text between them. Such passages may come in a different order.
+// Inserted returns the characters that a delta holds, in reading order. A delta does not determine the order of runs that
+// have older text between them. Such runs may come in a different order.
 func (t *Text) Inserted() string { return t.charsAt(charsIn(t).inserted()) }
 
 func (t *Text) appendLive(b []byte) []byte {
@@ -318,7 +318,7 @@ func textChange(c loggedChange[char]) TextChange {
 
 	out.Removed = string(c.elements)
 	for _, removed := range c.elements {
-		out.Delete, out.DeleteUTF16 = out.Delete+1, out.DeleteUTF16+1+boolInt(removed >= firstWide)
+		out.Delete, out.DeleteUTF16 = out.Delete+1, out.DeleteUTF16+1+boolInt(removed >= firstSupplementary)
 	}
 
 	return out
@@ -394,8 +394,8 @@ func (t *Text) Hash() uint64 { return charsIn(t).hash() }
 // Digest implements Lattice. It has a few bytes for each writer, and for each run of deleted ids.
 func (t *Text) Digest() []byte { return charsIn(t).digest() }
 
-// Since implements Lattice. The answer is exact. If a writer has used an id twice, repair takes a second digest, whose answer is
-// the whole state.
+// Since implements Lattice. The returned delta is minimal. If a writer has used an id twice, repair takes a second digest, whose
+// answer is the whole state.
 func (t *Text) Since(digest []byte) (*Text, error) {
 	missing, err := charsIn(t).since(digest)
 	return textOf(missing), err
@@ -405,8 +405,8 @@ func (t *Text) Since(digest []byte) (*Text, error) {
 func (t *Text) Parts() []*Text { return slices.Collect(convertSeq(charsIn(t).parts(64), textOf)) }
 
 // Effect implements Operation. The ids stay as their writer assigned them; see [Pen].
-func (t *Text) Effect(m *Minter, own *Text) (*Text, error) {
-	if t.IsEmpty() || admitOnly(t, own, m) {
+func (t *Text) Effect(m *Minter, replicaState *Text) (*Text, error) {
+	if t.IsEmpty() || admitOnly(t, replicaState, m) {
 		return nil, nil
 	}
 	delta, err := charsIn(t).effect(m)

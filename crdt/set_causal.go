@@ -56,8 +56,8 @@ func (s *Set[E]) digestDots() []byte {
 	return b
 }
 
-// sinceDots implements Since for a digest from digestDots. The answer is exact: it has the dots that the other replica has not
-// seen, and the dots that are live at that replica but dead here.
+// sinceDots implements Since for a digest from digestDots. The returned delta is minimal: it has the dots that the other replica
+// has not seen, and the dots that are live at that replica but dead here.
 func (s *Set[E]) sinceDots(digest []byte) (*Set[E], error) {
 	var ctx Context
 	var live []Dot

@@ -205,7 +205,7 @@ func (r *reader) blocks() []liveBlock {
 }
 
 // Since implements Lattice. The digest describes each block of dots by its runs or by a hash. For a block with runs, the answer
-// is exact. For a block whose hash differs, the answer contains all dots that are dead here, even if the other replica knows
+// is minimal. For a block whose hash differs, the answer contains all dots that are dead here, even if the other replica knows
 // that, or is ahead. These are at most 256 dots, and no elements. Elements are sent only if the other replica has not seen their
 // dots. Since costs O(blocks of both, and what is sent).
 //
@@ -260,8 +260,8 @@ func (s *Set[E]) splitSince(digest []byte) (unseen, dead *Set[E], err error) {
 }
 
 // missedRemovals returns the dots of a block that are dead here, and may be live at the digest's sender. seenByBoth has the dots
-// that both replicas have seen, and localLive has the dots that are live here. If the digest lists runs, the answer is exact. If
-// it has a hash, the answer is either empty or all dead dots.
+// that both replicas have seen, and localLive has the dots that are live here. If the digest lists runs, the returned delta is
+// minimal. If it has a hash, the answer is either empty or all dead dots.
 func (blk *liveBlock) missedRemovals(seenByBoth, localLive bitmap) bitmap {
 	localLive.and(&seenByBoth)
 	dead := seenByBoth

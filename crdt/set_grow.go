@@ -6,7 +6,7 @@ import (
 )
 
 // GSet is a grow-only set: elements are added and never removed. See Shapiro et al., "A comprehensive study of Convergent and
-// Commutative Replicated Data Types" (2011), section 3.3.1. A delta needs no identity, so a transaction records the delta itself.
+// Commutative Replicated Data Types" (2011), section 3.3.1. A delta needs no replica id, so a transaction records the delta itself.
 //
 // A set that hashes, iterates or computes digests needs the codec that NewGSet was given. A zero GSet takes the codec of the
 // first state that is joined into it, and nil reads as empty. Memory is a map entry for each element. An element that is not
@@ -90,7 +90,7 @@ func DecodeGSet[E comparable](b []byte, codec Codec[E]) (*GSet[E], error) {
 // about half a byte for each.
 func (s *GSet[E]) Digest() []byte { return s.inner().digest(false) }
 
-// Since implements Lattice. If the digest lists elements, the answer is exact. If it has buckets, the answer is all
+// Since implements Lattice. If the digest lists elements, the returned delta is minimal. If it has buckets, the answer is all
 // elements of the buckets that differ.
 func (s *GSet[E]) Since(digest []byte) (*GSet[E], error) {
 	p, err := s.inner().since(digest)

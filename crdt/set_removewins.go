@@ -278,7 +278,7 @@ func DecodeRWSet[E comparable](b []byte, codec Codec[E]) (*RWSet[E], error) {
 // Digest implements Lattice. See Set.Digest.
 func (s *RWSet[E]) Digest() []byte { return s.inner().Digest() }
 
-// Since implements Lattice. It is as exact as Set.Since.
+// Since implements Lattice. The returned delta is minimal in the same cases as for Set.Since.
 func (s *RWSet[E]) Since(digest []byte) (*RWSet[E], error) {
 	delta, err := s.inner().Since(digest)
 	return (*RWSet[E])(delta), err

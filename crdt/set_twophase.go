@@ -8,7 +8,7 @@ import (
 // TwoPhaseSet is a set whose elements can be removed only permanently: a removed element never comes back, and takes a map entry
 // forever.
 //
-// A delta needs no identity, so a transaction records the delta itself. A set that hashes, iterates or computes digests needs the
+// A delta needs no replica id, so a transaction records the delta itself. A set that hashes, iterates or computes digests needs the
 // codec that NewTwoPhaseSet was given. A zero TwoPhaseSet takes the codec of the first state that is joined into it, and nil
 // reads as empty. An element that is not equal to itself, such as NaN, causes a panic. A TwoPhaseSet is not safe for concurrent
 // use while it is being changed.
@@ -102,7 +102,7 @@ func DecodeTwoPhaseSet[E comparable](b []byte, codec Codec[E]) (*TwoPhaseSet[E],
 // about half a byte for each.
 func (s *TwoPhaseSet[E]) Digest() []byte { return s.inner().digest(false) }
 
-// Since implements Lattice. If the digest lists elements, the answer is exact. If it has buckets, the answer is all
+// Since implements Lattice. If the digest lists elements, the returned delta is minimal. If it has buckets, the answer is all
 // elements of the buckets that differ.
 func (s *TwoPhaseSet[E]) Since(digest []byte) (*TwoPhaseSet[E], error) {
 	p, err := s.inner().since(digest)

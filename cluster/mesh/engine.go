@@ -20,8 +20,9 @@ type engine struct {
 	// inProcess is set for the run of a process, and makes the engine ignore consistency levels. On silos a process needs levels
 	// because it may run at any one replica. Here it runs at all replicas.
 	inProcess bool
-	// detached means that the caller has a goroutine of its own, and so must not read a simulator's clock.
-	detached bool
+	// useTickTime makes writes use the time of the node's last tick. It is set if the caller has a goroutine of its own, and so
+	// must not read a simulator's clock.
+	useTickTime bool
 }
 
 var (
@@ -153,7 +154,7 @@ func (e engine) write(id wire.ID, op []byte) error {
 		return ErrNoInterest
 	case n.journal.failure != nil:
 		return fmt.Errorf("%w: %w", wire.ErrNotExecuted, n.journal.failure)
-	case !e.detached:
+	case !e.useTickTime:
 		now = n.environment.Now()
 	}
 

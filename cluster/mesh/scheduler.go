@@ -306,7 +306,7 @@ func (s *scheduler) begin(p *process) *runEngine {
 			delete(p.failing, j)
 		}
 
-		return &runEngine{engine: engine{n: s.n, inProcess: true, detached: p.kind.Stays}, job: j}
+		return &runEngine{engine: engine{n: s.n, inProcess: true, useTickTime: p.kind.Stays}, job: j}
 	}
 
 	return nil

@@ -300,7 +300,7 @@ type causal[L any] interface {
 // answers to digests too.
 func causalBesideModel[L causal[L]](
 	newState func() L, do func(L, *crdt.Minter, change) L, dots func(L) []crdt.Dot, value func(L) []uint64,
-	naiveDo naiveChange, naiveValue func(*naive) []uint64, exact bool,
+	naiveDo naiveChange, naiveValue func(*naive) []uint64, minimal bool,
 ) causalSubject[*besideNaive[L]] {
 	differ := func(l L, model *naive) error {
 		want := slices.SortedFunc(maps.Keys(model.live), crdt.Dot.Compare)
@@ -339,7 +339,7 @@ func causalBesideModel[L causal[L]](
 			since: func(from, to *besideNaive[L]) *besideNaive[L] {
 				delta, err := from.state.Since(to.state.Digest())
 				d := &besideNaive[L]{state: delta, model: from.model.since(to.model, mistakes{})}
-				if exact || to.model.fewRuns() {
+				if minimal || to.model.fewRuns() {
 					err = errors.Join(err, differ(delta.Clone(), d.model))
 				}
 

@@ -17,7 +17,7 @@ type Mutation[L any] func(state L, as *crdt.Minter, now int64) (delta L, err err
 // Drafts checks Effect and Observe of a lattice that is a [crdt.Operation]. It makes each change twice: directly, and as a draft
 // on a copy, which is then encoded, and passed to [crdt.Observe] and [crdt.Effect]. Both must give the same bytes, except for
 // gaps (see [crdt.CloseGaps]), whatever the replicas have received meanwhile. A refused draft must change neither the minter nor
-// the argument own of Effect, and a change under another identity than the draft's must be refused.
+// the argument own of Effect, and a change under another replica id than the draft's must be refused.
 //
 // codec is the canonical encoding, and must also handle empty states. draw generates a random Mutation. If no Mutation uses the
 // minter or its replica id, the test passes without checking how Effect replaces them.
@@ -126,7 +126,7 @@ func (r *testReplica[L]) decodeOwn(t *rapid.T) L {
 	return own
 }
 
-// checkForeignActorRefused makes the same change as two different actors. If the deltas differ, they contain an identity, so
+// checkForeignActorRefused makes the same change as two different actors. If the deltas differ, they contain a replica id, so
 // CheckDraft must refuse such a delta as a draft.
 func checkForeignActorRefused[L crdt.Lattice[L]](t *rapid.T, codec crdt.Codec[L], mutate Mutation[L]) {
 	mutateAs := func(a crdt.Actor) (L, []byte) {

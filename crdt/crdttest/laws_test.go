@@ -50,7 +50,7 @@ func setSubject(spread uint64) Subject[*crdt.Set[uint64]] {
 		},
 		Append:      func(b []byte, s *crdt.Set[uint64]) []byte { return s.Append(b, codec) },
 		Decode:      func(b []byte) (*crdt.Set[uint64], error) { return crdt.DecodeSet(b, codec) },
-		LooseDigest: true, // where live dots are scattered; the oracle checks the exact case
+		LooseDigest: true, // where live dots are scattered; the oracle checks the case where deltas are minimal
 	}
 }
 

@@ -227,8 +227,8 @@ func compared() subjectSet[*twin] {
 				delta, err := from.set.Since(to.set.Digest())
 				d := &twin{set: delta.Clone(), model: from.model.since(to.model, mistakes{}), errs: err}
 				want := modelSet(d.model)
-				exact := delta.Equal(want) // and where the digest has hashes only, no less and nothing made up
-				if !exact && (to.model.fewRuns() || !want.LessOrEqual(delta) || !delta.LessOrEqual(from.set)) {
+				minimal := delta.Equal(want) // and where the digest has hashes only, no less and nothing made up
+				if !minimal && (to.model.fewRuns() || !want.LessOrEqual(delta) || !delta.LessOrEqual(from.set)) {
 					to.errs = fmt.Errorf("Since answers %v, the model %v", delta, want)
 				}
 

@@ -11,7 +11,7 @@ import (
 
 // A caller's retry loop uses this file in three steps. After an attempt that may have run, it checks Repeats, and calls Again
 // before the next attempt. After the last attempt, Earlier.Judge returns the error that the application sees. Finally,
-// Earlier.Settle releases the call's id.
+// Earlier.Settle acknowledges the call's id.
 
 // DefaultTimeout is the timeout of a call or a transaction whose context has no deadline.
 const DefaultTimeout = 30 * time.Second
@@ -101,13 +101,13 @@ func isRefusalOf(grain wire.ID, err error) bool {
 
 // IDs is the source of the ids of a node's calls.
 type IDs interface {
-	// Answer releases an id: its outcome will not be queried any more, so the ledger may forget it.
+	// Answer acknowledges an id: its outcome will not be queried any more, so the ledger may forget it.
 	Answer(wire.BlockID)
 	// Gone discards a client number that the ledger has forgotten.
 	Gone(number uint64)
 }
 
-// Settle releases the id of a call that has ended with err, unless err tells the application to query the outcome by that id.
+// Settle acknowledges the id of a call that has ended with err, unless err tells the application to query the outcome by that id.
 func (e Earlier) Settle(ids IDs, id wire.BlockID, err error) {
 	switch {
 	case id.IsZero() || wire.AsksAbout(err, id):

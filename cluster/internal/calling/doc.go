@@ -17,6 +17,6 @@
 //     function that executes it.
 //   - An id (wire.BlockID) identifies a call or a transaction, so that the ledger can report its outcome. It consists of a client
 //     number, which the ledger has assigned to the node, and a sequence number. A [Series] generates ids.
-//   - An id is released (see IDs.Answer) once its outcome will no longer be queried. The ledger may then forget it.
+//   - An id is acknowledged (see IDs.Answer) once its outcome will no longer be queried. The ledger may then forget it.
 //   - An [Outbox] tracks a node's one-way calls that are in flight. A [Backlog] is the queue of calls for one observer.
 package calling

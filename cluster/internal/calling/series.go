@@ -12,11 +12,11 @@ import (
 
 // WebSocket clients (package remote) and the users of Silo.API (package gateway) get their ids here. The first id needs the
 // ledger, which assigns a client number. Further ids only increment the sequence number. The series also tracks which ids are
-// released, which means that their outcomes will not be queried. Each request tells the ledger up to which sequence number that
+// acknowledged, which means that their outcomes will not be queried. Each request tells the ledger up to which sequence number that
 // is true (Answered), and the ledger forgets those outcomes.
 
 const (
-	// window is how far back in its own sequence a client may ask the ledger for outcomes. A series that has an unreleased id
+	// window is how far back in its own sequence a client may ask the ledger for outcomes. A series that has an unacknowledged id
 	// that far back gets a new client number.
 	window = 1 << 15
 	// registerTime is how long a call waits for a client number. If none arrives, calls are made without ids for the same
@@ -41,14 +41,14 @@ type Identity struct{ Cluster, Principal string }
 type Series struct {
 	registering chan struct{} // capacity 1: a lock that is held while a client number is requested
 
-	mu            sync.Mutex
-	owner         Identity            // to whom the client number was assigned
-	number        uint64              // the client number; 0 for none
-	last          uint64              // the sequence number of the newest id
-	releasedUpTo  uint64              // all ids up to this sequence number are released
-	releasedAbove map[uint64]struct{} // the released sequence numbers above releasedUpTo
-	waited        time.Duration       // time spent waiting for a client number by callers whose context ended
-	skipUntil     time.Time           // until this time, calls do not wait for a client number
+	mu         sync.Mutex
+	owner      Identity            // to whom the client number was assigned
+	number     uint64              // the client number; 0 for none
+	last       uint64              // the sequence number of the newest id
+	ackedUpTo  uint64              // all ids up to this sequence number are acknowledged
+	ackedAbove map[uint64]struct{} // the acknowledged sequence numbers above ackedUpTo
+	waited     time.Duration       // time spent waiting for a client number by callers whose context ended
+	skipUntil  time.Time           // until this time, calls do not wait for a client number
 }
 
 // NewSeries returns a series that has no client number yet.
@@ -59,7 +59,7 @@ func (s *Series) nextID(registrar Registrar) wire.BlockID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.number == 0 || s.owner != registrar.Identity() || s.last >= s.releasedUpTo+window {
+	if s.number == 0 || s.owner != registrar.Identity() || s.last >= s.ackedUpTo+window {
 		return wire.BlockID{}
 	}
 
@@ -107,8 +107,8 @@ func (s *Series) Next(ctx context.Context, registrar Registrar) (wire.BlockID, e
 	s.owner = registrar.Identity()
 	s.number = base.Client
 	s.last = base.Seq + 1
-	s.releasedUpTo = base.Seq
-	s.releasedAbove = map[uint64]struct{}{}
+	s.ackedUpTo = base.Seq
+	s.ackedAbove = map[uint64]struct{}{}
 
 	return wire.BlockID{Client: s.number, Seq: s.last}, nil
 }
@@ -148,8 +148,8 @@ func (s *Series) OfCall(ctx context.Context, registrar Registrar) wire.BlockID {
 	return id
 }
 
-// Answered returns the sequence number up to which all ids with the client number of id are released. It returns 0 if the series
-// has a different client number by now.
+// Answered returns the sequence number up to which all ids with the client number of id are acknowledged. It returns 0 if the
+// series has a different client number by now.
 func (s *Series) Answered(id wire.BlockID) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,7 +158,7 @@ func (s *Series) Answered(id wire.BlockID) uint64 {
 		return 0
 	}
 
-	return s.releasedUpTo
+	return s.ackedUpTo
 }
 
 // Answer implements IDs.
@@ -166,17 +166,17 @@ func (s *Series) Answer(id wire.BlockID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if id.IsZero() || id.Client != s.number || id.Seq <= s.releasedUpTo || id.Seq > s.last {
+	if id.IsZero() || id.Client != s.number || id.Seq <= s.ackedUpTo || id.Seq > s.last {
 		return
 	}
 
-	s.releasedAbove[id.Seq] = struct{}{}
+	s.ackedAbove[id.Seq] = struct{}{}
 	for {
-		if _, ok := s.releasedAbove[s.releasedUpTo+1]; !ok {
+		if _, ok := s.ackedAbove[s.ackedUpTo+1]; !ok {
 			return
 		}
-		s.releasedUpTo++
-		delete(s.releasedAbove, s.releasedUpTo)
+		s.ackedUpTo++
+		delete(s.ackedAbove, s.ackedUpTo)
 	}
 }
 
@@ -189,13 +189,13 @@ func (s *Series) Gone(number uint64) {
 	}
 }
 
-// End gives up the client number if all its ids are released, and returns it so that the ledger may forget it. Otherwise it
+// End gives up the client number if all its ids are acknowledged, and returns it so that the ledger may forget it. Otherwise it
 // returns 0.
 func (s *Series) End(owner Identity) (number uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.releasedUpTo == s.last && s.owner == owner {
+	if s.ackedUpTo == s.last && s.owner == owner {
 		number = s.number
 		s.number = 0
 	}

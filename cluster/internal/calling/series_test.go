@@ -22,7 +22,7 @@ func TestIDsAreAnsweredInOrder(t *testing.T) {
 	t.Parallel()
 
 	n := known{as: Identity{Cluster: "c", Principal: "alice"}}
-	s := Series{owner: n.Identity(), number: 7, releasedAbove: map[uint64]struct{}{}}
+	s := Series{owner: n.Identity(), number: 7, ackedAbove: map[uint64]struct{}{}}
 	first, second := s.nextID(n), s.nextID(n)
 	s.Answer(second)
 	require.Zero(t, s.Answered(first), "the ledger would forget an id that may be asked about")

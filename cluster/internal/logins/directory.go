@@ -189,7 +189,10 @@ func (s Shared) aliases(e entry) []string {
 	return slices.DeleteFunc(e.valuesOf(aliasPrefix), s.IsErased)
 }
 
-var errErasureArriving = fmt.Errorf("the erasure of this person's last principal is still arriving from another region. Try again: %w", wire.ErrNotExecuted)
+// errErasureNotReplicated means that the deletion of a principal has reached this silo, but the time of the erasure may not have
+// yet.
+var errErasureNotReplicated = fmt.Errorf("the erasure of this person's last principal is still arriving from another region. Try again: %w",
+	wire.ErrNotExecuted)
 
 // Offer returns the principal for a subject that has none in this region, and the time of the person's last erasure or 0. The
 // principal is empty if the silo has no key.
@@ -210,7 +213,7 @@ func (s Shared) Offer(ctx context.Context, subject string) (principal string, er
 	// deletion. Even within one entry of the ledger, deletions take effect first.
 	if err == nil && principal != s.nextDerived(subject) && e.previousErasure() == 0 {
 		if !s.Region.IsCaughtUp() || !s.IsCurrent(ctx, idOf(principal)) {
-			return "", 0, errErasureArriving
+			return "", 0, errErasureNotReplicated
 		}
 		principal, e, err = s.current(ctx, subject) // the transfer may have ended just now
 	}

@@ -9,9 +9,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file handles the erasure of an unpublished principal. A random principal consists of random characters instead of being
+// derived from the subject, for example because it was created before the regions were linked. Other regions can connect it to
+// the person only after its region has published it as an alias (Shared.Publish). Until then it is unpublished.
+//
 // A region may erase a random principal whose publication it has not seen. It mistakes that principal for a derived one, and so
 // stores the time of the erasure where no login of the person will look. Only a region that has the login knows its subject. So
-// before that region drops the login, it publishes the time in the same way as for an unshared erasure (erasure_unshared.go).
+// before that region drops the login, it publishes the time for the subject.
+//
+// An unshared erasure (erasure_unshared.go) is a different case: there the other regions were not notified of the erasure, whereas
+// here the erasing region did not know whose principal it erased. Both cases publish the time in the same way.
 
 // PrepareDrop ensures that the directory has the time of a principal's erasure for its subject, and returns how to drop the
 // login. at is the result of Erase, or 0 if the caller has not erased the principal itself.
@@ -62,7 +69,7 @@ func (s Shared) erasureTime(ctx context.Context, principal string) (int64, error
 	}
 
 	if !s.Region.IsCaughtUp() || !s.IsCurrent(ctx, idOf(next)) {
-		return 0, errErasureArriving
+		return 0, errErasureNotReplicated
 	}
 	e, err = s.read(ctx, next)
 

@@ -27,7 +27,7 @@ type replica struct {
 	changed  chan struct{}
 
 	states, joins int
-	held          map[string]int // by payer
+	held          map[string]int // by principal
 }
 
 const quota = 100 << 20
@@ -146,22 +146,22 @@ func run(t *testing.T, limit int64, test func(fixture)) {
 
 func keyOf(name string) Key { return Key{Variable: wire.NewID("words", name)} }
 
-func (f fixture) try(name, payer string) (*Reader, error) {
+func (f fixture) try(name, principal string) (*Reader, error) {
 	r, _, err := f.set.Open(f.Context(), Request{
-		Key: keyOf(name), New: func() Form { return &wordForm{of: f.replica} }, Payer: payer,
+		Key: keyOf(name), New: func() Form { return &wordForm{of: f.replica} }, Payer: principal,
 		Hold: func(bytes int) (func(), error) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 
-			if payer == "poor" || f.held[payer]+bytes > quota {
+			if principal == "poor" || f.held[principal]+bytes > quota {
 				return nil, errQuota
 			}
 
-			f.held[payer] += bytes
+			f.held[principal] += bytes
 			return func() {
 				f.mu.Lock()
 				defer f.mu.Unlock()
-				f.held[payer] -= bytes
+				f.held[principal] -= bytes
 			}, nil
 		},
 	})
@@ -169,8 +169,8 @@ func (f fixture) try(name, payer string) (*Reader, error) {
 	return r, err
 }
 
-func (f fixture) open(name, payer string) *Reader {
-	r, err := f.try(name, payer)
+func (f fixture) open(name, principal string) *Reader {
+	r, err := f.try(name, principal)
 	require.NoError(f, err)
 	return r
 }

@@ -20,10 +20,10 @@
 //
 // # Memory
 //
-// The size of a state is estimated before it is decoded, and charged to the set and to each reader's payer, the principal whose
-// memory quota the reader uses. A payer is charged once per copy. A state that no reader can pay for is not decoded. Payers are
-// charged again as a copy grows, whether they read or not, and a copy ends when no payer can pay for it. One payer gets at most
-// half of a set's capacity, so that it cannot starve the other payers.
+// The size of a state is estimated before it is decoded, and charged to the set and to the memory quota of each reader's
+// principal (Request.Payer). A principal is charged once per copy. A state that fits no reader's quota is not decoded. Principals
+// are charged again as a copy grows, whether they read or not, and a copy ends when it fits none of their quotas. One principal
+// gets at most half of a set's capacity, so that it cannot starve the others.
 //
 // A copy without readers is idle. It keeps following its variable for a few seconds, so that the next of a series of queries, as
 // in a search, can reuse it, and so that it ends when its variable is deleted. Idle copies are dropped first when memory is

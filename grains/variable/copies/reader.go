@@ -12,20 +12,20 @@ type Reader struct {
 	wakeup        chan struct{} // capacity one; signals that Next may have something new
 
 	// The lock of the copy guards the following fields.
-	payer   *payer
+	account *quotaAccount
 	started bool
 	next    uint64 // the number of the first change that the reader has not received
 	fetched int    // the total size of the states that were fetched since the reader was opened
 	err     error  // why this reader is refused
 }
 
-// payer tracks the memory charged for one copy to one principal. All readers of that principal share it.
-type payer struct {
+// quotaAccount tracks the memory charged for one copy to one principal. All readers of that principal share it.
+type quotaAccount struct {
 	name    string
 	readers int
 	bytes   int // the amount that Request.Hold has granted, until release is called
 	release func()
-	// usage is the payer's contribution to Set.used for this copy. It includes the copy's log of changes, which a stalled
+	// usage is the account's contribution to Set.used for this copy. It includes the copy's log of changes, which a stalled
 	// reader can fill.
 	usage int
 }
@@ -34,24 +34,24 @@ func (c *sharedCopy) addReader(r *Reader, name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	r.payer = c.payers[name]
-	if r.payer == nil {
-		r.payer = &payer{name: name, release: func() {}}
-		c.payers[name] = r.payer
+	r.account = c.accounts[name]
+	if r.account == nil {
+		r.account = &quotaAccount{name: name, release: func() {}}
+		c.accounts[name] = r.account
 	}
 
-	r.payer.readers++
+	r.account.readers++
 	c.readers[r] = struct{}{}
 }
 
 // isClose reports whether bytes is within 1/64 of charged.
 func isClose(charged, bytes int) bool { return max(bytes-charged, charged-bytes) <= charged/64 }
 
-// charge counts a decoded state of the given size towards the payer's limit in the Set, which is half of the Set's capacity, and
-// towards its memory quota (Request.Hold). The caller holds the lock of the copy.
+// charge counts a decoded state of the given size towards the principal's limit in the Set, which is half of the Set's capacity,
+// and towards its memory quota (Request.Hold). The caller holds the lock of the copy.
 func (r *Reader) charge(bytes int) error {
 	if c := r.copy; r.reserveMemory != nil {
-		if err := c.set.setPayerUsage(r.payer, c.key.Variable, bytes+c.chargedLog()); err != nil {
+		if err := c.set.setAccountUsage(r.account, c.key.Variable, bytes+c.chargedLog()); err != nil {
 			return err
 		}
 	}
@@ -59,21 +59,21 @@ func (r *Reader) charge(bytes int) error {
 	return r.chargeQuota(bytes)
 }
 
-// chargeQuota adjusts the charge of the reader's payer to bytes, unless it is already within 1/64 of that. The caller holds the
-// lock of the copy.
+// chargeQuota adjusts the charge of the reader's quota account to bytes, unless it is already within 1/64 of that. The caller
+// holds the lock of the copy.
 func (r *Reader) chargeQuota(bytes int) error {
-	p := r.payer
-	if r.reserveMemory == nil || isClose(p.bytes, bytes) {
+	account := r.account
+	if r.reserveMemory == nil || isClose(account.bytes, bytes) {
 		return nil
 	}
 
-	p.release()
-	p.bytes = 0
-	p.release = func() {}
+	account.release()
+	account.bytes = 0
+	account.release = func() {}
 	release, err := r.reserveMemory(bytes)
 	if err == nil {
-		p.bytes = bytes
-		p.release = release
+		account.bytes = bytes
+		account.release = release
 	}
 
 	return err
@@ -120,9 +120,9 @@ func (r *Reader) catchUp(ctx context.Context) (requested bool, err error) {
 	return true, request.err
 }
 
-// Next charges the payer for the copy's current size, and calls use with the decoded state and with the changes since the last call.
-// complete is false in the first call, and if the log no longer has all changes. The reader must then start again from the decoded
-// state.
+// Next charges the quota for the copy's current size, and calls use with the decoded state and with the changes since the last
+// call. complete is false in the first call, and if the log no longer has all changes. The reader must then start again from the
+// decoded state.
 //
 // Next does not call use before the copy is loaded. The copy is locked meanwhile, so use must not wait, and must not keep the
 // decoded state.
@@ -160,11 +160,11 @@ func (r *Reader) Close() {
 	c := r.copy
 	c.mu.Lock()
 	delete(c.readers, r)
-	r.payer.readers--
-	if r.payer.readers == 0 {
-		r.payer.release()
-		_ = c.set.setPayerUsage(r.payer, c.key.Variable, 0) // Only growth is refused.
-		delete(c.payers, r.payer.name)
+	r.account.readers--
+	if r.account.readers == 0 {
+		r.account.release()
+		_ = c.set.setAccountUsage(r.account, c.key.Variable, 0) // Only growth is refused.
+		delete(c.accounts, r.account.name)
 	}
 	c.mu.Unlock()
 

@@ -41,22 +41,22 @@ type Key struct {
 	Form     string
 }
 
-// Request specifies which copy a reader wants, and who pays for it.
+// Request specifies which copy a reader wants, and whose memory quota is charged for it.
 type Request struct {
 	Key
 	// New returns an empty decoded state, which may outlive the reader.
 	New func() Form
-	// Hold charges memory to Payer until release is called, or refuses the charge. It must not block. If it is nil, nothing is
-	// charged.
+	// Hold charges memory to the quota of the principal named by Payer until release is called, or refuses the charge. It must not
+	// block. If it is nil, nothing is charged.
 	Hold  func(bytes int) (release func(), err error)
 	Payer string
 }
 
 // Decode decodes a state for one read, outside any set. Like a copy, it first estimates and charges the state's
-// memory. The payer is charged until release is called.
+// memory. The quota is charged until release is called.
 func (req Request) Decode(state []byte) (_ Form, release func(), _ error) {
 	decoded := req.New()
-	r := Reader{reserveMemory: req.Hold, payer: &payer{release: func() {}}}
+	r := Reader{reserveMemory: req.Hold, account: &quotaAccount{release: func() {}}}
 	bytes, err := decoded.Weigh(len(state), state)
 	if err == nil {
 		err = r.chargeQuota(bytes)
@@ -69,11 +69,11 @@ func (req Request) Decode(state []byte) (_ Form, release func(), _ error) {
 	}
 
 	if err != nil {
-		r.payer.release()
+		r.account.release()
 		return nil, nil, err
 	}
 
-	return decoded, r.payer.release, nil
+	return decoded, r.account.release, nil
 }
 
 // ReadFunc is the method Read of a wire.Engine.
@@ -91,10 +91,10 @@ type Set struct {
 	byKey map[Key]*sharedCopy // the copies that new readers may use
 	idle  []*sharedCopy       // the oldest first
 	bytes int64
-	used  map[string]int64 // by payer: the bytes of the copies that it reads
+	used  map[string]int64 // by principal: the bytes of the copies that it reads
 }
 
-// New returns an empty set, whose copies take at most limit bytes together, and the copies of one payer at most half of that.
+// New returns an empty set, whose copies take at most limit bytes together, and the copies of one principal at most half of that.
 // Zero means 4 GiB. Close it after use.
 func New(read ReadFunc, limit int64) *Set {
 	s := &Set{read: read, limit: cmp.Or(limit, defaultLimit), byKey: map[Key]*sharedCopy{}, used: map[string]int64{}}
@@ -128,7 +128,7 @@ func (s *Set) Has(key Key) bool {
 }
 
 // Open returns a reader of a copy that is as fresh as a read at the replica. It returns the errors of such a read, of
-// Request.Hold and of the [Form], and a wire.ErrOverloaded if the set is full, or the payer would exceed half of the set's
+// Request.Hold and of the [Form], and a wire.ErrOverloaded if the set is full, or the principal would exceed half of the set's
 // capacity. fetched is the total size of the states that Open has waited for. It is valid even if there is an error.
 func (s *Set) Open(ctx context.Context, req Request) (_ *Reader, fetched int, _ error) {
 	for mayRetire := true; ; {
@@ -278,26 +278,26 @@ func (s *Set) resize(c *sharedCopy, bytes int) error {
 	return nil
 }
 
-// setPayerUsage sets the size with which a copy counts towards its payer's limit, which is half of the set's capacity, unless the
-// current size is within 1/64 of bytes. The caller holds the lock of the copy.
-func (s *Set) setPayerUsage(p *payer, id wire.ID, bytes int) error {
-	if isClose(p.usage, bytes) {
+// setAccountUsage sets the size with which a copy counts towards its principal's limit, which is half of the set's capacity,
+// unless the current size is within 1/64 of bytes. The caller holds the lock of the copy.
+func (s *Set) setAccountUsage(account *quotaAccount, id wire.ID, bytes int) error {
+	if isClose(account.usage, bytes) {
 		return nil
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	used := s.used[p.name] + int64(bytes-p.usage)
-	if bytes > p.usage && used > s.limit/2 {
+	used := s.used[account.name] + int64(bytes-account.usage)
+	if bytes > account.usage && used > s.limit/2 {
 		return fmt.Errorf("variable %.300v does not fit into the %d MiB that this node has for the watches and queries of one principal. "+
 			"Close some of them, or raise the silo's MemoryLimit: %w: %w", id, s.limit/2>>20, wire.ErrOverloaded, wire.ErrNotExecuted)
 	}
 
-	p.usage = bytes
-	s.used[p.name] = used
+	account.usage = bytes
+	s.used[account.name] = used
 	if used == 0 {
-		delete(s.used, p.name)
+		delete(s.used, account.name)
 	}
 
 	return nil

@@ -44,7 +44,7 @@ type sharedCopy struct {
 	endErr       error
 	nextCatchUp  *catchUpRequest // the next catch-up request; nil if no reader is waiting for one
 	readers      map[*Reader]struct{}
-	payers       map[string]*payer
+	accounts     map[string]*quotaAccount
 	log          []logEntry // the changes that some reader has not received yet
 	firstInLog   uint64     // the number of log[0]
 	logBytes     int
@@ -65,13 +65,13 @@ type catchUpRequest struct {
 	err  error
 }
 
-// errNoReaders ends a copy when no reader is left to pay for its state. No reader sees this error.
+// errNoReaders ends a copy when no reader is left whose quota can hold its state. No reader sees this error.
 var errNoReaders = errors.New("no reader wants the state")
 
 func newSharedCopy(s *Set, req Request) *sharedCopy {
 	c := &sharedCopy{
 		set: s, key: req.Key, decoded: req.New(), catchUpWanted: make(chan struct{}, 1), done: make(chan struct{}),
-		readers: map[*Reader]struct{}{}, payers: map[string]*payer{},
+		readers: map[*Reader]struct{}{}, accounts: map[string]*quotaAccount{},
 	}
 
 	c.ctx, c.stop = context.WithCancel(s.ctx)
@@ -181,7 +181,7 @@ func (c *sharedCopy) serveCatchUp() (err error) {
 	return c.applyAnswer(a)
 }
 
-// admit charges the readers for the memory of a state before it is decoded. Readers that cannot pay are refused. It returns an
+// admit charges the readers for the memory of a state before it is decoded. Readers over their quota are refused. It returns an
 // error if no reader is left. The caller holds mu.
 func (c *sharedCopy) admit(size int, state []byte) error {
 	bytes, refusal := c.decoded.Weigh(size, state)
@@ -198,7 +198,7 @@ func (c *sharedCopy) admit(size int, state []byte) error {
 	return c.set.resize(c, bytes)
 }
 
-// chargeAll charges each reader for a decoded state of that size, and refuses those that cannot pay. It returns an error if no
+// chargeAll charges each reader for a decoded state of that size, and refuses those over their quota. It returns an error if no
 // reader is left. The caller holds mu.
 func (c *sharedCopy) chargeAll(bytes int) error {
 	err := errNoReaders
@@ -262,7 +262,7 @@ func (c *sharedCopy) applyAnswer(a Answer) (err error) {
 	}
 
 	c.loaded, bytes = true, c.decoded.Bytes()
-	if size := bytes + c.chargedLog(); len(c.readers) > 0 && !isClose(c.chargedBytes, size) { // A reader that has stalled pays too.
+	if size := bytes + c.chargedLog(); len(c.readers) > 0 && !isClose(c.chargedBytes, size) { // A reader that has stalled is charged too.
 		c.chargedBytes = size
 		if err := c.chargeAll(bytes); err != nil {
 			return err
