@@ -13,12 +13,12 @@ import (
 )
 
 // This file has the path of every call through one activation. Host.tryCall calls run on the goroutine that delivered the call.
-// run creates the turn, checks for a cycle (reenter.go), takes capacity from the limits, and waits at the gate (enter.go).
-// perform then checks that the silo may serve the grain, activates the grain if needed, and calls the method. It checks again
-// before the reply is sent (ownership.go).
+// run creates the turn, checks for a cycle (reenter.go), takes capacity from the limits, and waits in the scheduler's queue
+// (enter.go). perform then checks that the silo may serve the grain, activates the grain if needed, and calls the method. It checks
+// again before the reply is sent (ownership.go).
 
 // activation is one grain in memory. It is the wire.Activation through which the grain's code reaches its silo. Its mutable state
-// is in the fields gate and states. Its methods take a call through those two, and through the parts of the host.
+// is in the fields scheduler and states. Its methods take a call through those two, and through the parts of the host.
 //
 // A silo may hold a million idle activations, so each byte here counts.
 type activation struct {
@@ -34,8 +34,8 @@ type activation struct {
 	index uint32
 	next  *activation
 
-	gate   gate
-	states txnStates
+	scheduler scheduler
+	states    txnStates
 }
 
 // grant returns the grant under which the activation began.
@@ -46,7 +46,7 @@ func (a *activation) grant() view.Grant {
 func newActivation(h *Host, shard uint8, id wire.ID, kind *wire.GrainKind, grant view.Grant) *activation {
 	a := &activation{
 		host: h, kind: kind, slot: uint16(grant.Slot), shard: shard, token: grant.Token,
-		gate: gate{shared: &h.gates, lastUsed: h.now()},
+		scheduler: scheduler{shared: &h.schedulerShared, lastUsed: h.now()},
 	}
 
 	a.core = wire.NewCore(id, a)
@@ -223,7 +223,7 @@ func runInTurn(ctx context.Context, t *turn, reentered reentry, r *request) (cal
 	a := t.activation
 
 	// A call that pulls the next batch from an iterator may need no turn: see streams.go.
-	if r.traits.Stream && a.gate.joinsIterator(t, r) {
+	if r.traits.Stream && a.scheduler.joinsIterator(t, r) {
 		defer t.finish()
 		return a.perform(ctx, t, r, false)
 	}
@@ -252,7 +252,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inRunning
 	if err != nil {
 		return notRun, err
 	}
-	if r.ifActive && !a.gate.isActivated() {
+	if r.ifActive && !a.scheduler.isActivated() {
 		return ran, notActive(a.id(), r)
 	}
 	if r.branch != nil {
@@ -263,7 +263,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inRunning
 	}
 	var impl any
 	if !r.withoutGrain {
-		impl = a.gate.begin(t, start)
+		impl = a.scheduler.begin(t, start)
 	}
 	if impl == nil && !r.withoutGrain {
 		var retry bool

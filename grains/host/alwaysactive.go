@@ -23,13 +23,13 @@ func (h *Host) isAlwaysActive(a *activation) bool {
 	return ok && work.IsAlwaysActive(a.id())
 }
 
-// collectableFor is gate.unusedFor, except that it is also negative for a grain that is always active.
+// collectableFor is scheduler.unusedFor, except that it is also negative for a grain that is always active.
 func (h *Host) collectableFor(a *activation, now time.Duration) time.Duration {
 	if h.isAlwaysActive(a) {
 		return -1
 	}
 
-	return a.gate.unusedFor(now)
+	return a.scheduler.unusedFor(now)
 }
 
 // reportDeactivation notifies Config.Work, so that it can reactivate a grain that is always active.

@@ -415,7 +415,7 @@ func (p *attemptTable) handleNotice(n link.Notice) {
 
 	failedAfterRelease := false
 	for i := 0; i < len(activations) && applies; i++ {
-		failedAfterRelease = activations[i].states.applyNotice(&activations[i].gate, n, reads) || failedAfterRelease
+		failedAfterRelease = activations[i].states.applyNotice(&activations[i].scheduler, n, reads) || failedAfterRelease
 	}
 
 	if leavesQueues {

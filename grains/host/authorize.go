@@ -90,7 +90,7 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 		return nil, nil
 	}
 
-	// If the slot is moving, the call still goes to the gate, so that its transaction can wound the younger transactions there.
+	// If the slot is moving, the call still goes to the scheduler, so that its transaction can wound the younger transactions there.
 	if _, refused := h.ownership.grantFor(req.To); refused != nil && !isMoving(refused) && !h.isWorker(req.To) {
 		return nil, refused
 	}

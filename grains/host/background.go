@@ -201,15 +201,15 @@ var errTimeout = fmt.Errorf("the method's timeout has expired: raise it with //g
 // confirms that, because the removal may still be rolled back. Without a usable copy, isWanted asks Config.Work.
 func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error) {
 	var isStored, hasCopy bool
-	a.gate.lock()
-	if c := a.states.find(wire.ReminderState); c != nil && b.Keeper == a.id() && a.gate.secondary == nil {
+	a.scheduler.lock()
+	if c := a.states.find(wire.ReminderState); c != nil && b.Keeper == a.id() && a.scheduler.secondary == nil {
 		_, loaded := c.versions.Current()
 		// hasCopy is true if the activation has a copy of the reminders, or is about to have one.
 		hasCopy = loaded || c.versions.Tentative()
 		isStored = loaded && wire.Reminds(c.Cell, b.ID)
 	}
 
-	a.gate.unlock()
+	a.scheduler.unlock()
 	if isStored || a.host.Work == nil {
 		return true, nil
 	}

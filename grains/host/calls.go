@@ -384,7 +384,7 @@ func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
 		}
 	})()
 
-	terminated := a.gate.terminated()
+	terminated := a.scheduler.terminated()
 	for h.ownership.holds(a.id()) {
 		select {
 		case <-moved:

@@ -76,8 +76,8 @@ func (h *Host) collect(interval time.Duration) {
 func (h *Host) collectIdle() {
 	now := h.now()
 	h.table.eachPausing(10*time.Millisecond, func(a *activation) bool { // long pauses, because nothing waits for this walk
-		// unusedFor is negative for a busy grain. It is only a first test: deactivateIfIdle checks again under the gate's lock.
-		if since := now - h.idleAfter(a.kind); a.gate.unusedFor(now) >= now-since &&
+		// unusedFor is negative for a busy grain. It is only a first test: deactivateIfIdle checks again under the scheduler's lock.
+		if since := now - h.idleAfter(a.kind); a.scheduler.unusedFor(now) >= now-since &&
 			!h.isAlwaysActive(a) && h.deactivateIfIdle(a, since, string(wire.DeactivatedIdle)) {
 			h.counts.idle.Add(1)
 		}
@@ -92,7 +92,7 @@ func (h *Host) collectIdle() {
 }
 
 // deactivateIfIdle deactivates an activation if no call has used it after since, nothing is running, waiting or locked there, and
-// the grain has not asked to stay (gate.endIfIdle). It waits while too many other grains run OnDeactivate. If only timer ticks
+// the grain has not asked to stay (scheduler.endIfIdle). It waits while too many other grains run OnDeactivate. If only timer ticks
 // prevent the deactivation, no more ticks begin, and a later scan deactivates the grain.
 func (h *Host) deactivateIfIdle(a *activation, since time.Duration, reason string) (deactivated bool) {
 	defer func() {
@@ -101,8 +101,8 @@ func (h *Host) deactivateIfIdle(a *activation, since time.Duration, reason strin
 		}
 	}()
 
-	if !a.gate.hasOnDeactivate() {
-		if !a.gate.endIfIdle(since, h.now()) {
+	if !a.scheduler.hasOnDeactivate() {
+		if !a.scheduler.endIfIdle(since, h.now()) {
 			return false
 		}
 		h.discard(a, reason)
@@ -115,7 +115,7 @@ func (h *Host) deactivateIfIdle(a *activation, since time.Duration, reason strin
 		return false
 	}
 
-	if !a.gate.endIfIdle(since, h.now()) {
+	if !a.scheduler.endIfIdle(since, h.now()) {
 		<-h.deactivating
 		return false
 	}
@@ -132,14 +132,14 @@ func (h *Host) deactivateIfIdle(a *activation, since time.Duration, reason strin
 
 // discard removes an activation that refuses calls, has no turn left, and needs no OnDeactivate.
 func (h *Host) discard(a *activation, reason string) {
-	a.gate.mu.Lock()
+	a.scheduler.mu.Lock()
 
 	// Only one goroutine completes the deactivation. Host.Stop or a seal may have claimed it already.
-	first := a.gate.claim()
-	a.gate.mu.Unlock()
+	first := a.scheduler.claim()
+	a.scheduler.mu.Unlock()
 	if first {
 		h.logDeactivated(a, reason)
-		a.gate.endIterators()
+		a.scheduler.endIterators()
 		h.table.remove(a)
 		a.markTerminated()
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file covers deactivation, which calls HandOver and OnDeactivate. The gate keeps track of its phases. startup.go covers
+// This file covers deactivation, which calls HandOver and OnDeactivate. The scheduler keeps track of its phases. startup.go covers
 // activation.
 
 // Deactivate implements wire.Activation: the activation ends when its running turns have ended.
@@ -26,11 +26,11 @@ import (
 func (a *activation) Deactivate() {
 	const immediateAttempts = 2
 
-	if a.kind.Sealed && a.gate.hasWaiters() {
+	if a.kind.Sealed && a.scheduler.hasWaiters() {
 		return
 	}
 
-	attempt := a.gate.runningAttempt()
+	attempt := a.scheduler.runningAttempt()
 	if attempt.N > immediateAttempts && a.host.attempts.deactivateAfter(attempt, a) {
 		return
 	}
@@ -44,26 +44,26 @@ func (a *activation) DeactivateFor(reason wire.DeactivationReason) {
 }
 
 func (h *Host) deactivateOnRequest(a *activation, reason wire.DeactivationReason) {
-	if a.gate.close() {
+	if a.scheduler.close() {
 		h.counts.requested.Add(1)
 		h.stopInBackground(a, string(reason))
 	}
 }
 
 // hasWaiters reports whether a call waits for the turn or for the lock.
-func (g *gate) hasWaiters() bool {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) hasWaiters() bool {
+	sched.lock()
+	defer sched.unlock()
 
-	return len(g.waiting) > 0
+	return len(sched.waiting) > 0
 }
 
 // runningAttempt returns the attempt whose call has the turn, or zero if that call is not in a transaction.
-func (g *gate) runningAttempt() commit.Attempt {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) runningAttempt() commit.Attempt {
+	sched.lock()
+	defer sched.unlock()
 
-	for _, t := range g.turns {
+	for _, t := range sched.turns {
 		if t.branch != nil && t.state&yieldedForCall == 0 {
 			return t.branch.Holder.Attempt
 		}
@@ -72,7 +72,7 @@ func (g *gate) runningAttempt() commit.Attempt {
 }
 
 // KeepAlive implements wire.Activation.
-func (a *activation) KeepAlive(d time.Duration) { a.gate.keepAlive(a.host.now(), d) }
+func (a *activation) KeepAlive(d time.Duration) { a.scheduler.keepAlive(a.host.now(), d) }
 
 // stopOptions describes why and how an activation ends.
 type stopOptions struct {
@@ -93,7 +93,7 @@ type onDeactivator interface {
 // deactivated. Only then may another activation replace it. stop returns an error if ctx ends first, or if OnDeactivate fails.
 // The first caller does all this work, and later callers only wait.
 func (a *activation) stop(ctx context.Context, opts stopOptions) error {
-	first, ready := a.gate.beginStop(opts.moves)
+	first, ready := a.scheduler.beginStop(opts.moves)
 	if ready != nil {
 		select {
 		case <-ready:
@@ -103,7 +103,7 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 				// its deferred calls.
 				go func() {
 					<-ready
-					a.gate.endIterators()
+					a.scheduler.endIterators()
 				}()
 			}
 
@@ -118,8 +118,8 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 	defer a.host.table.remove(a)
 
 	a.host.logDeactivated(a, opts.reason)
-	a.gate.endIterators()
-	if a.gate.isKilled() || a.gate.impl == nil {
+	a.scheduler.endIterators()
+	if a.scheduler.isKilled() || a.scheduler.impl == nil {
 		return nil
 	}
 
@@ -127,8 +127,8 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 		a.handOver(opts)
 	}
 
-	hook, ok := a.gate.impl.(onDeactivator)
-	if !ok || a.gate.isKilled() { // HandOver may have been abandoned, and still be running
+	hook, ok := a.scheduler.impl.(onDeactivator)
+	if !ok || a.scheduler.isKilled() { // HandOver may have been abandoned, and still be running
 		return nil
 	}
 
@@ -140,7 +140,7 @@ func (a *activation) stop(ctx context.Context, opts stopOptions) error {
 
 // markTerminated lets another activation replace this one, and releases everything that the host keeps for it.
 func (a *activation) markTerminated() {
-	a.gate.markTerminated()
+	a.scheduler.markTerminated()
 	a.host.timers.end(a)
 	a.host.durable.rewritten.end(a)
 	a.host.observers.end(a)
@@ -181,14 +181,14 @@ func (a *activation) runFinalHook(ctx context.Context, opts stopOptions, hook wi
 	ctx = context.WithValue(ctx, wire.DeactivationKey{}, wire.DeactivationReason(opts.reason))
 	t := a.newHookTurn(ctx, hook, inOnDeactivate)
 
-	a.gate.lock()
-	a.gate.enterHook(t, 0)
-	a.gate.unlock()
+	a.scheduler.lock()
+	a.scheduler.enterHook(t, 0)
+	a.scheduler.unlock()
 
 	_, err := a.runHook(t, f)
 
-	a.gate.lock()
-	a.gate.unlockAndWound(a.gate.leave(t))
+	a.scheduler.lock()
+	a.scheduler.unlockAndWound(a.scheduler.leave(t))
 
 	return err
 }
@@ -197,7 +197,7 @@ func (a *activation) runFinalHook(ctx context.Context, opts stopOptions, hook wi
 // too late, because another activation may have begun.
 func (a *activation) endLost(membership *view.Table) {
 	reason := fmt.Errorf("in version %d of the membership its slot has another holder, or was acquired again", membership.Number)
-	a.gate.fence(reason)
+	a.scheduler.fence(reason)
 
 	// With the maximum time, deactivateIfIdle ends any activation at which nothing is running, waiting or locked, however
 	// recently it was used.
@@ -209,9 +209,9 @@ func (a *activation) endLost(membership *view.Table) {
 // kill ends the activation at once and without OnDeactivate, because the silo has lost the grain. Its turns are fenced, so
 // it leaves the table without waiting for them.
 func (a *activation) kill(reason error) {
-	a.gate.lock()
-	a.gate.unlockAndWound(a.gate.kill())
-	a.gate.fenceTurns(reason)
+	a.scheduler.lock()
+	a.scheduler.unlockAndWound(a.scheduler.kill())
+	a.scheduler.fenceTurns(reason)
 	a.host.table.remove(a)
 	a.host.sealTasks.TryGo(func() { a.host.finish(a, stopOptions{reason: reason.Error()}) })
 }

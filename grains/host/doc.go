@@ -22,7 +22,7 @@
 //   - A hook's turn activates the grain, or runs HandOver or OnDeactivate. It serves no call (hooks.go).
 //   - The initiator of a transaction ([Opener]) is the turn in which the transaction begins.
 //   - The turnstile (commit.Turnstile) is the state machine that grants the turn of one grain, and the lock of its transactional
-//     state. The gate wraps it with a mutex and with waiting goroutines.
+//     state. An activation's turn scheduler (scheduler.go) wraps it with a mutex and with waiting goroutines.
 //   - A participation holds what one attempt has read and written at one activation. Its record (commit.Record), which has the
 //     read set and the write set, is sent to the coordinator.
 //   - A cell is one field of transactional state. A draft is an attempt's uncommitted new value of a cell. A version is
@@ -39,7 +39,7 @@
 //   - To seal a slot is to stop new turns from beginning there, before the slot moves to another silo. Before it is sealed, a
 //     slot drains its long-running work (WindDown in exported names): it still serves calls, but begins no background work.
 //     Comments call that a draining slot. In identifiers the word has other meanings: a sealed slot is drained when it has no
-//     activation left, a gate is drained when it has no turn left, and Host.draining means that the host is stopping.
+//     activation left, a scheduler is drained when it has no turn left, and Host.draining means that the host is stopping.
 //   - A handover sends a grain's in-memory state to its next silo (handover.go).
 //   - The primary activation is a grain's ordinary one. A secondary activation is an additional one, which serves only the calls
 //     that list or change the grain's reminders and durable calls while the primary is busy (secondary.go).
@@ -71,11 +71,11 @@
 //
 // An activation has two parts:
 //
-//	gate       which calls hold or await the turn and the state lock, and the phase of deactivation
+//	scheduler  which calls hold or await the turn and the state lock, and the phase of deactivation
 //	txnStates  the values, drafts and versions of the grain's transactional state
 //
 // A silo may hold a million idle activations, and every call passes through one. So the parts of an activation are embedded by
-// value, and a gate borrows the memory that it needs for turns from a pool.
+// value, and a scheduler borrows the memory that it needs for turns from a pool.
 //
 // # State that several files use
 //
@@ -93,20 +93,20 @@
 //	state              sharing (with other readers), nested (in a turn that waits for it), pinned (for a transaction, so
 //	                   it must not be yielded), yieldedForCall, returning (waiting to reacquire the turn), exited
 //
-// The lock of a gate guards these fields of the gate, the state of its turns, and the activation's cells:
+// The lock of a scheduler guards these fields of the scheduler, the state of its turns, and the activation's cells:
 //
 //	impl         the grain's instance; nil until it is activated
 //	turns        all turns that have begun and not ended, including those that are yielded
 //	turnHolders  the calls that have the turn now; a nested call comes after its caller
 //	waiting      a waiter for each waiting call; deactivation refuses it unless waiter.survivesEnd is set
 //	yielded      the number of calls that keep the activation from ending although they do not have the turn
-//	phase        serving, or how far deactivation has progressed (gate_phase.go)
+//	phase        serving, or how far deactivation has progressed (scheduler_phase.go)
 //	moving       the activation is ending only because the grain is leaving this silo
 //	killed       the activation ends without OnDeactivate
 //
-// The turnstile never blocks. Its methods return signals: grant a call, refuse a call, or wound an attempt. gate.signal wakes the
-// waiters, and returns the attempts to wound. The turnstile identifies a call's transaction by a commit.Holder: the attempt, and
-// the timestamp that determines the transaction's age. The zero Holder stands for a non-transactional call. Held returns the
+// The turnstile never blocks. Its methods return signals: grant a call, refuse a call, or wound an attempt. scheduler.signal wakes
+// the waiters, and returns the attempts to wound. The turnstile identifies a call's transaction by a commit.Holder: the attempt,
+// and the timestamp that determines the transaction's age. The zero Holder stands for a non-transactional call. Held returns the
 // attempt that has the lock of the state. Passed reports whether an attempt has released that lock early, and is not yet known to
 // be submitted or finished.
 //
@@ -134,7 +134,7 @@
 //
 // A call from this process enters through [Host.Call], and a call from another node through [Host.Serve]. A silo that does not
 // hold the grain's slot forwards the call once, or replies with the holder's address. Otherwise the call finds its activation in
-// the table, or creates it. The gate admits the call, immediately if the grain is idle. The first call creates the grain's
+// the table, or creates it. The scheduler admits the call, immediately if the grain is idle. The first call creates the grain's
 // instance. If the instance has durable state or hooks, the call then waits for a turn that activates it (startup.go). A waiting
 // call holds no resources except its goroutine.
 //
@@ -254,9 +254,9 @@
 //
 // # Locks
 //
-// The locks of a shard, of a gate and of the attemptTable are never held together, nor while anything waits or a method of a
-// grain runs. A gate's lock is taken after the lock of a planner. It is taken before the lock of the planQueues, and before the
-// gate of its secondary activation. Wounds are sent after the gate is unlocked.
+// The locks of a shard, of a scheduler and of the attemptTable are never held together, nor while anything waits or a method of a
+// grain runs. A scheduler's lock is taken after the lock of a planner. It is taken before the lock of the planQueues, and before the
+// scheduler of its secondary activation. Wounds are sent after the scheduler is unlocked.
 //
 // # Why it is safe
 //

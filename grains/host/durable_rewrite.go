@@ -61,7 +61,7 @@ func (h *Host) runWithoutGrain(ctx context.Context, id wire.ID, requester string
 		}
 
 		if err != errEnded {
-			if a.gate.endIfUnused() {
+			if a.scheduler.endIfUnused() {
 				h.discard(a, "only "+requester+" has used it")
 			}
 			return err
@@ -86,9 +86,9 @@ type rewrite struct {
 func (r rewrite) Run(ctx context.Context, _ any) error {
 	a := r.a
 	owner := r.a.owner()
-	a.gate.lock()
-	active := a.gate.impl != nil
-	a.gate.unlock()
+	a.scheduler.lock()
+	active := a.scheduler.impl != nil
+	a.scheduler.unlock()
 
 	if active { // even a load may change the version
 		// The argument false means that the value keeps its meaning, so the grain's next save only has to load the version.

@@ -30,38 +30,38 @@ var errReleased = fmt.Errorf("the transaction has come back to a grain whose loc
 
 // callReturned is called when a transaction's call returns from the grain. If the attempt has only read the grain and has
 // link.ModeLight, it frees the lock. It releases the lock of a writer early if the call has succeeded, the attempt allows it, and
-// the turnstile or the plan agrees. The gate is locked.
-func (s *txnStates) callReturned(g *gate, queues *planQueues, grain wire.ID, t *turn) (wounds []commit.Attempt) {
+// the turnstile or the plan agrees. The scheduler is locked.
+func (s *txnStates) callReturned(sched *scheduler, queues *planQueues, grain wire.ID, t *turn) (wounds []commit.Attempt) {
 	attempt := t.branch.Holder.Attempt
 	mode := t.branch.Mode
 
 	// The turnstile advises early release after a streak of attempts for which it would have worked. A planned attempt needs
 	// no streak: it may release after the last call that it has planned here.
-	mayRelease := g.turnstile.Returned(attempt)
+	mayRelease := sched.turnstile.Returned(attempt)
 	if mode&link.ModePlanned != 0 {
 		mayRelease = t.state&nested == 0 && queues.returned(commit.Place{Attempt: attempt, Grain: grain})
 	}
 
-	switch drafted := s.drafted(g); {
+	switch drafted := s.drafted(sched); {
 	case !drafted && mode&link.ModeLight != 0:
-		return g.signal(g.turnstile.Unlock(attempt))
+		return sched.signal(sched.turnstile.Unlock(attempt))
 	case !drafted || !mayRelease || mode&link.ModePass == 0 || !t.flags.has(succeeded):
 		return nil
 	}
 
-	_, wounds = s.releaseEarly(g, grain, t.branch)
+	_, wounds = s.releaseEarly(sched, grain, t.branch)
 	return wounds
 }
 
-// releaseEarly makes an attempt's drafts the current versions and frees its lock, if the turnstile agrees. The gate is
+// releaseEarly makes an attempt's drafts the current versions and frees its lock, if the turnstile agrees. The scheduler is
 // locked.
-func (s *txnStates) releaseEarly(g *gate, grain wire.ID, branch *link.Branch) (released bool, wounds []commit.Attempt) {
+func (s *txnStates) releaseEarly(sched *scheduler, grain wire.ID, branch *link.Branch) (released bool, wounds []commit.Attempt) {
 	// Another goroutine of the attempt may be using a state. After a deletion, the next attempt would only wait for the outcome.
 	if s.any(func(c *cell) bool { return c.InUse() || c.deletes && c.dirty && c.owner == branch.Holder.Attempt }) {
 		return false, nil
 	}
 
-	released, signals := g.turnstile.Pass(branch.Holder.Attempt)
+	released, signals := sched.turnstile.Pass(branch.Holder.Attempt)
 	if !released {
 		return false, nil
 	}
@@ -78,33 +78,33 @@ func (s *txnStates) releaseEarly(g *gate, grain wire.ID, branch *link.Branch) (r
 		}
 	}
 
-	return true, g.signal(signals)
+	return true, sched.signal(signals)
 }
 
 // releaseOwnEarly releases the lock of the grain in whose turn a planned transaction began, if the transaction has changed that
 // grain. The transaction's function continues without the turn: to reacquire it between calls, it would have to wait for
 // transactions that are waiting for it. So the grain must have no field that another turn could change while the function runs.
 func (a *activation) releaseOwnEarly(t *turn, branch *link.Branch) (released bool) {
-	g := &a.gate
-	g.lock()
+	sched := &a.scheduler
+	sched.lock()
 	var wounds []commit.Attempt
-	holder, _ := g.turnstile.Held()
+	holder, _ := sched.turnstile.Held()
 
 	// alone is true if no other turn is nested in t or waits for it here, and the attempt is the one that is open in t.
-	alone := len(g.turnHolders) == 1 && t.state&nested == 0 && t.openBranch.Load() == branch
-	if holder == branch.Holder && alone && a.states.drafted(g) && branch.Err() == nil && (onlyStates(g.impl) || a.host.faults.releaseWithFields.On()) {
+	alone := len(sched.turnHolders) == 1 && t.state&nested == 0 && t.openBranch.Load() == branch
+	if holder == branch.Holder && alone && a.states.drafted(sched) && branch.Err() == nil && (onlyStates(sched.impl) || a.host.faults.releaseWithFields.On()) {
 		// The turnstile lets no attempt release the lock while it has the turn. So the transaction releases the turn first, and
 		// reacquires it if the release fails.
-		g.turnstile.CloseBlock(t.call)
-		released, wounds = a.states.releaseEarly(g, a.id(), branch)
+		sched.turnstile.CloseBlock(t.call)
+		released, wounds = a.states.releaseEarly(sched, a.id(), branch)
 		if released {
 			a.host.planQueues.returned(commit.Place{Attempt: branch.Holder.Attempt, Grain: a.id()})
 		} else {
-			wounds = g.signal(g.turnstile.OpenBlock(t.call, branch.Holder))
+			wounds = sched.signal(sched.turnstile.OpenBlock(t.call, branch.Holder))
 		}
 	}
 
-	g.unlockAndWound(wounds)
+	sched.unlockAndWound(wounds)
 	return released
 }
 

@@ -40,13 +40,13 @@ func (a *activation) call(ctx context.Context, target wire.ID, c wire.Invocation
 		}
 	}
 	if isOwnTurn && t.traits&activating != 0 && !c.Traits().OneWay {
-		stop := a.gate.woundWaiters()
+		stop := a.scheduler.woundWaiters()
 		defer stop()
 	}
 
 	var err error
 	if isOwnTurn && t.traits&reentrant != 0 && !c.Traits().OneWay {
-		err = a.gate.withoutTurn(ctx, t, func() error { return a.host.call(ctx, a, target, c, root, retry) })
+		err = a.scheduler.withoutTurn(ctx, t, func() error { return a.host.call(ctx, a, target, c, root, retry) })
 		t.warnOfGoroutines()
 	} else {
 		err = a.host.call(ctx, a, target, c, root, retry)
@@ -60,7 +60,7 @@ func (a *activation) call(ctx context.Context, target wire.ID, c wire.Invocation
 	// An unanswered call may have called back into this turn, even if the callee has ignored that failure. The method must not
 	// continue concurrently with the nested call.
 	if isOwnTurn && t.isInFailedAttempt() {
-		a.gate.awaitNested(t.call)
+		a.scheduler.awaitNested(t.call)
 	}
 
 	return a.afterWait(ctx, err)
@@ -106,8 +106,8 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 		return fmt.Errorf("the reminders of %s: %w", a.id(), wire.ErrReadOnly)
 	}
 
-	a.gate.beginTransaction(t)
-	defer a.gate.endTransaction(t)
+	a.scheduler.beginTransaction(t)
+	defer a.scheduler.endTransaction(t)
 	if err := a.pin(ctx, t); err != nil {
 		return err
 	}
@@ -119,10 +119,10 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 	return a.afterWait(ctx, t.runTransaction(ctx, c))
 }
 
-// pin calls [gate.pin] for a transaction that is about to be opened in t. It returns an error if the transaction must not be
+// pin calls [scheduler.pin] for a transaction that is about to be opened in t. It returns an error if the transaction must not be
 // opened.
 func (a *activation) pin(ctx context.Context, t *turn) error {
-	switch waited, ok := a.gate.pin(t); {
+	switch waited, ok := a.scheduler.pin(t); {
 	case !ok:
 		return &wire.CallError{To: a.id(), Method: t.method.Info().Name, Cause: wire.ErrCycle,
 			Detail: "a transaction begins in a readonly method whose grain already waits for this call; begin it in the first method"}

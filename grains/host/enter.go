@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file takes a call into its turn, and out of it again. The activation's gate decides which call runs. The steps here add
+// This file takes a call into its turn, and out of it again. The activation's scheduler decides which call runs. The steps here add
 // what only the host knows: the call's transaction, the limits, and whether the silo still serves the grain.
 //
 // There are three cases. An ordinary call is refused once the activation is ending. A call that reenters a turn which waits for
@@ -18,13 +18,13 @@ import (
 
 // enter waits until the call has the turn. It adds a transaction's call to the attemptTable, and makes a planned call wait until
 // it is first in the grain's plan queue. It refuses a call that would have to wait, if the silo may not begin turns here or the
-// grain's queue is full. Then it requests the turn from the gate.
+// grain's queue is full. Then it requests the turn from the scheduler.
 //
 // inRunningTurn is true if the call may run even where no new turn may start, as in a sealed slot. That holds for a call that is
-// a part of a running turn, and for a call that [gate.isAdmittedDuringMove] accepts.
+// a part of a running turn, and for a call that [scheduler.isAdmittedDuringMove] accepts.
 func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *request) (inRunningTurn bool, err error) {
 	h := a.host
-	g := &a.gate
+	sched := &a.scheduler
 	var holder commit.Holder
 	if t.branch != nil {
 		if h.attempts.join(t.branch.Holder.Attempt, t.branch.Coordinator, a) != nil {
@@ -40,23 +40,23 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 	}
 
 	share := r.canShareTurn()
-	g.lock()
+	sched.lock()
 
 	// An attempt cannot use both the primary and the secondary activation (secondary.go). An attempt that has used the secondary
 	// activation is aborted, and the next attempts of its transaction wait for the primary.
-	if g.secondary != nil {
-		g.unlock()
+	if sched.secondary != nil {
+		sched.unlock()
 		if a.hasUsedSecondary(r.branch) {
-			g.restrictToPrimary(t.branch.Holder.Attempt.ID)
+			sched.restrictToPrimary(t.branch.Holder.Attempt.ID)
 			return false, r.refuseAttemptOver(a.id())
 		}
 
-		g.lock()
+		sched.lock()
 	}
 
 	if t.branch != nil && reentered.nestedIn != 0 {
-		if err := g.awaitNesting(ctx, reentered.nestedIn); err != nil {
-			g.unlock()
+		if err := sched.awaitNesting(ctx, reentered.nestedIn); err != nil {
+			sched.unlock()
 			if err == errAttemptOver {
 				return false, r.refuseAttemptOver(a.id())
 			}
@@ -64,37 +64,37 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 		}
 	}
 
-	inRunningTurn = g.isPartOfRunningTurn(reentered)
+	inRunningTurn = sched.isPartOfRunningTurn(reentered)
 	// Calls that have yielded their turn early (turn_single_transaction.go) count against the grain's queue, although the turn is free.
-	if !inRunningTurn && g.phase == serving && t.branch == nil && !r.internal && g.isFullCountingYielded(h.Queue) {
-		g.unlock()
+	if !inRunningTurn && sched.phase == serving && t.branch == nil && !r.internal && sched.isFullCountingYielded(h.Queue) {
+		sched.unlock()
 		return false, h.limits.refuseAtGrain(a.id(), r)
 	}
 
 	// The turnstile's Passes is false if the call would have to wait. Refuse it now if it could not run afterwards, or if the
-	// queue is full. The gate is unlocked in between, so its conditions are tested again.
-	if !inRunningTurn && g.phase == serving && !g.turnstile.Passes(holder, reentered.nestedIn, share) {
-		g.unlock()
+	// queue is full. The scheduler is unlocked in between, so its conditions are tested again.
+	if !inRunningTurn && sched.phase == serving && !sched.turnstile.Passes(holder, reentered.nestedIn, share) {
+		sched.unlock()
 		if _, err := a.mayBegin(h.Standing(), r.callerGrant, false); err != nil {
 			return false, err
 		}
 
-		g.lock()
-		inRunningTurn = g.isPartOfRunningTurn(reentered)
-		if !inRunningTurn && g.phase == serving && !r.internal && g.isFull(h.Queue) && !g.turnstile.Passes(holder, reentered.nestedIn, share) {
-			g.unlock()
+		sched.lock()
+		inRunningTurn = sched.isPartOfRunningTurn(reentered)
+		if !inRunningTurn && sched.phase == serving && !r.internal && sched.isFull(h.Queue) && !sched.turnstile.Passes(holder, reentered.nestedIn, share) {
+			sched.unlock()
 			return false, h.limits.refuseAtGrain(a.id(), r)
 		}
 	}
 
-	duringMove := !inRunningTurn && g.isAdmittedDuringMove(holder)
-	if g.phase != serving && !inRunningTurn && !duringMove {
-		g.unlockAndWound(g.woundForRefusedCall(holder))
+	duringMove := !inRunningTurn && sched.isAdmittedDuringMove(holder)
+	if sched.phase != serving && !inRunningTurn && !duringMove {
+		sched.unlockAndWound(sched.woundForRefusedCall(holder))
 		return false, errEnded
 	}
 
-	w, wounds := g.requestTurn(t, holder, reentered.nestedIn, share, inRunningTurn, duringMove)
-	g.unlockAndWound(wounds)
+	w, wounds := sched.requestTurn(t, holder, reentered.nestedIn, share, inRunningTurn, duringMove)
+	sched.unlockAndWound(wounds)
 	if r.onAdmitted != nil {
 		r.onAdmitted()
 		r.onAdmitted = nil // the call may be made again at a worker's next activation
@@ -114,10 +114,10 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 // wait ends early with errSlowTurn if the secondary activation can serve the call.
 func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *waiter, duringMove, isNested bool) error {
 	if duringMove {
-		defer a.gate.endWaitDuringMove()
+		defer a.scheduler.endWaitDuringMove()
 	}
 	if t.traits&inBacklog != 0 {
-		defer a.gate.leaveBacklog(t.call)
+		defer a.scheduler.leaveBacklog(t.call)
 	}
 
 	if wire.IsAboutReminders(r.method) && !r.diverted {
@@ -128,13 +128,13 @@ func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *wait
 
 	a.host.counts.waiting.Add(1)
 	// KeepTray keeps the queue of one-way calls that this call came from open during the wait.
-	err := a.gate.await(link.KeepTray(ctx), t.call, w, maxWait)
+	err := a.scheduler.await(link.KeepTray(ctx), t.call, w, maxWait)
 	a.host.counts.waiting.Add(-1)
 
 	if err == nil {
-		a.gate.lock()
-		a.gate.noteTurn(t, r.canShareTurn(), isNested)
-		a.gate.unlock()
+		a.scheduler.lock()
+		a.scheduler.noteTurn(t, r.canShareTurn(), isNested)
+		a.scheduler.unlock()
 		return nil
 	}
 
@@ -148,11 +148,11 @@ func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *wait
 		return w.failure
 	}
 
-	a.gate.lock()
-	defer a.gate.unlock()
+	a.scheduler.lock()
+	defer a.scheduler.unlock()
 
-	// The call was refused: by the gate, because the activation is ending, or by the turnstile, because its attempt is over.
-	if a.gate.phase != serving || t.branch == nil {
+	// The call was refused: by the scheduler, because the activation is ending, or by the turnstile, because its attempt is over.
+	if a.scheduler.phase != serving || t.branch == nil {
 		return errEnded
 	}
 
@@ -184,27 +184,27 @@ func (a *activation) leave(t *turn) {
 
 // exit ends a turn: it records the use of the grain, admits the next call, and may release the lock of the turn's transaction.
 func (a *activation) exit(t *turn) {
-	a.gate.lock()
-	a.gate.unlockAndWound(exitLocked(t))
+	a.scheduler.lock()
+	a.scheduler.unlockAndWound(exitLocked(t))
 }
 
-// exitLocked is exit with the gate locked. It returns the attempts to wound after unlocking.
+// exitLocked is exit with the scheduler locked. It returns the attempts to wound after unlocking.
 func exitLocked(t *turn) []commit.Attempt {
 	a := t.activation
-	g := &a.gate
+	sched := &a.scheduler
 	if t.traits&housekeeping == 0 {
 		usedAt := t.repliedAt
 		if usedAt == 0 {
 			usedAt = a.host.Now()
 		}
-		g.noteUse(usedAt + a.host.Views.Lull.Skipped()) // see Host.now
+		sched.noteUse(usedAt + a.host.Views.Lull.Skipped()) // see Host.now
 	}
 
-	wounds := g.leave(t)
+	wounds := sched.leave(t)
 	if t.branch != nil {
-		wounds = append(wounds, a.states.callReturned(g, &a.host.planQueues, a.id(), t)...)
+		wounds = append(wounds, a.states.callReturned(sched, &a.host.planQueues, a.id(), t)...)
 	}
 
-	g.checkDrained()
+	sched.checkDrained()
 	return wounds
 }

@@ -63,14 +63,14 @@ type erasure struct {
 // Run implements runner.
 func (e *erasure) Run(context.Context, any) error {
 	a := e.a
-	a.gate.lock()
-	if a.gate.countYieldedEarly() > 0 {
-		a.gate.unlock()
+	a.scheduler.lock()
+	if a.scheduler.countYieldedEarly() > 0 {
+		a.scheduler.unlock()
 		return errTxnsInProgress
 	}
 
-	a.gate.unlockAndWound(a.gate.kill())
-	a.gate.fenceTurns(errErased) // reentrant methods may be waiting to continue
+	a.scheduler.unlockAndWound(a.scheduler.kill())
+	a.scheduler.fenceTurns(errErased) // reentrant methods may be waiting to continue
 	defer a.host.stopInBackground(a, errErased.Error())
 
 	a.host.handovers.take(a.id(), a.token)

@@ -70,9 +70,9 @@ func (h *Host) Present() int {
 // Waiting is how many calls wait at grains here.
 func (h *Host) Waiting() (n int) {
 	for _, a := range h.table.all() {
-		a.gate.lock()
-		n += len(a.gate.waiting)
-		a.gate.unlock()
+		a.scheduler.lock()
+		n += len(a.scheduler.waiting)
+		a.scheduler.unlock()
 	}
 
 	return n
@@ -81,9 +81,9 @@ func (h *Host) Waiting() (n int) {
 // Locked reports whether the attempt of b has the lock of a grain here.
 func (h *Host) Locked(b wire.Block) (locked bool) {
 	for _, a := range h.table.all() {
-		a.gate.lock()
-		by, _ := a.gate.turnstile.Held()
-		a.gate.unlock()
+		a.scheduler.lock()
+		by, _ := a.scheduler.turnstile.Held()
+		a.scheduler.unlock()
 		locked = locked || by.Attempt == link.BranchOf(b).Holder.Attempt
 	}
 
@@ -93,9 +93,9 @@ func (h *Host) Locked(b wire.Block) (locked bool) {
 // Yielded is how many turns here were given up and wait to come back.
 func (h *Host) Yielded() (n int) {
 	for _, a := range h.table.all() {
-		a.gate.lock()
-		n += a.gate.yielded
-		a.gate.unlock()
+		a.scheduler.lock()
+		n += a.scheduler.yielded
+		a.scheduler.unlock()
 	}
 
 	return n
@@ -112,7 +112,7 @@ func (h *Host) StreamBytes() int64 { return h.streams.Taken() }
 // Ending is how many activations here end, and still run a turn.
 func (h *Host) Ending() (n int) {
 	for _, a := range h.table.all() {
-		if a.gate.isStopping() {
+		if a.scheduler.isStopping() {
 			n++
 		}
 	}
@@ -144,11 +144,11 @@ func SealedHandover(id wire.ID, membership *view.Table, inMemoryState []byte) []
 func (h *Host) Forged(to wire.ID, method uint32, args []byte) []byte {
 	req := link.CallRequest{To: to, Method: method, Args: args}
 	for _, a := range h.table.all() {
-		a.gate.lock()
-		for _, t := range a.gate.turns {
+		a.scheduler.lock()
+		for _, t := range a.scheduler.turns {
 			req.Chain = append(req.Chain, link.Link{Grain: a.id(), Call: t.call, InBlock: true})
 		}
-		a.gate.unlock()
+		a.scheduler.unlock()
 	}
 
 	return req.Append(nil)
@@ -180,11 +180,11 @@ func (h *Host) CollectIdle() {
 // fails.
 func (h *Host) Unsettle() {
 	for _, a := range h.table.all() {
-		a.gate.lock()
+		a.scheduler.lock()
 		for c := a.states.first; c != nil; c = c.next {
 			c.versions.Unknown()
 		}
-		a.gate.unlock()
+		a.scheduler.unlock()
 	}
 }
 

@@ -21,7 +21,7 @@ import (
 // handOver sends the grain's in-memory state to its next silo.
 func (a *activation) handOver(opts stopOptions) {
 	h := a.host
-	sender, ok := a.gate.impl.(grains.HandsOver)
+	sender, ok := a.scheduler.impl.(grains.HandsOver)
 	if !ok || h.HandOver == nil || opts.handoverCtx.Err() != nil {
 		return
 	}

@@ -78,7 +78,7 @@ func (a *activation) runHook(t *turn, f func(context.Context) error) (abandoned 
 	}
 
 	reason := fmt.Errorf("%s of %s ignores the end of its context and was abandoned: %w", name, a.id(), t.Context.Err())
-	a.gate.markKilled()
+	a.scheduler.markKilled()
 	_ = t.fence(reason)
 
 	return true, reason
@@ -94,11 +94,11 @@ func (t *turn) finishHook() {
 }
 
 // enterHook gives the turn to a hook, which never has to wait. nestedIn is the call that has the turn and waits for the hook, or
-// 0 if the last turn has ended. The gate is locked.
-func (g *gate) enterHook(t *turn, nestedIn commit.CallID) {
-	g.turnstile.Arrive(t.call, commit.Holder{}, nestedIn)
-	g.turns = append(g.turns, t)
-	g.turnHolders = append(g.turnHolders, t.call)
+// 0 if the last turn has ended. The scheduler is locked.
+func (sched *scheduler) enterHook(t *turn, nestedIn commit.CallID) {
+	sched.turnstile.Arrive(t.call, commit.Holder{}, nestedIn)
+	sched.turns = append(sched.turns, t)
+	sched.turnHolders = append(sched.turnHolders, t.call)
 }
 
 // lockHolder returns the commit.Holder with which an attempt requests the lock of the state in t. A turn that does not yield,

@@ -200,7 +200,7 @@ type Host struct {
 
 	Config
 	table            table
-	gates            gateShared
+	schedulerShared  schedulerShared
 	slotCalls        slotCalls
 	paused           atomic.Pointer[slotPause]
 	lastClientValues atomic.Pointer[wire.Values] // see clientValues
@@ -316,7 +316,7 @@ func New(c Config) *Host {
 	h.attempts = attemptTable{
 		config: &h.Config, faults: &h.faults, table: &h.table, planQueues: &h.planQueues, epoch: rand.Uint64(), attempts: map[commit.Attempt]*attempt{},
 	}
-	h.gates = gateShared{wound: h.attempts.wound, faults: &h.faults}
+	h.schedulerShared = schedulerShared{wound: h.attempts.wound, faults: &h.faults}
 	h.handovers = handovers{config: &h.Config, faults: &h.faults, ownership: &h.ownership, draining: &h.draining, byGrain: map[wire.ID]*storedHandover{}}
 	h.outbox.Limit, h.outbox.Logger, h.outbox.Deliver = c.Limit, c.Logger, h.deliverQueued
 	h.ordered = orderedQueues{host: h, byGrain: map[wire.ID]*orderedQueue{}, handedOver: map[view.Place]uint64{}}
@@ -401,12 +401,12 @@ func (h *Host) Stop(ctx context.Context) error {
 		var stops sync.WaitGroup
 		for i, a := range all {
 			stop := func() { errs[i] = a.stop(ctx, stopOptions{reason: string(wire.DeactivatedShutdown), moves: true}) }
-			if !a.gate.hasOnDeactivate() && a.gate.idleFor(h.now()) >= 0 { // there is nothing to wait for
+			if !a.scheduler.hasOnDeactivate() && a.scheduler.idleFor(h.now()) >= 0 { // there is nothing to wait for
 				stop()
 				continue
 			}
 
-			if a.gate.idleFor(h.now()) < 0 { // it takes as long as its turns do
+			if a.scheduler.idleFor(h.now()) < 0 { // it takes as long as its turns do
 				stops.Go(stop)
 				continue
 			}
@@ -431,7 +431,7 @@ func (h *Host) Stop(ctx context.Context) error {
 
 // stopInBackground stops an activation on a goroutine that Stop waits for.
 func (h *Host) stopInBackground(a *activation, reason string) {
-	if a.gate.isStopping() {
+	if a.scheduler.isStopping() {
 		return
 	}
 

@@ -11,7 +11,7 @@ import (
 
 // This file protects the silo from overload. activation.run calls admit before a call waits for its turn, and release when the
 // call returns. Each waiting or running call takes one unit of capacity. All counters are atomic, and nothing here blocks: a call
-// over a limit is refused with wire.ErrOverloaded. The gate counts the queue of a single grain.
+// over a limit is refused with wire.ErrOverloaded. The scheduler counts the queue of a single grain.
 
 // limits bounds the calls that wait or run at a silo, in number (Config.Calls) and in bytes of arguments (Config.CallBytes). So
 // that calls do not all write to one counter, each shard of the table reserves capacity in batches.

@@ -141,7 +141,7 @@ func (m *Meter) Take(kind *wire.GrainKind) (work time.Duration, outsideCalls uin
 	return mean * time.Duration(calls), outsideCalls
 }
 
-// robustMean returns the winsorized mean: the few longest times are clamped to the next longest. A goroutine that the scheduler
+// robustMean returns the winsorized mean: the few longest times are clamped to the next longest. A goroutine that the Go runtime
 // has preempted can seem a thousand times slower than it is. The function sorts its argument.
 func robustMean(times []time.Duration) time.Duration {
 	if len(times) == 0 {
@@ -206,8 +206,8 @@ func MemoryByKind(h *Host) map[string]int64 {
 }
 
 func estimateMemory(a *activation) int64 {
-	a.gate.mu.Lock()
-	defer a.gate.mu.Unlock()
+	a.scheduler.mu.Lock()
+	defer a.scheduler.mu.Unlock()
 
 	bytes := activationBytes
 	for c := a.states.first; c != nil; c = c.next {

@@ -91,7 +91,7 @@ func (a *activation) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func
 	a.host.Meter.pin(a)
 	a.host.observers.add(a, ref, end)
 	stop = func() { a.host.observers.remove(a, ref) }
-	if !a.gate.isPresent() { // the activation may have ended before the observer was added to the table
+	if !a.scheduler.isPresent() { // the activation may have ended before the observer was added to the table
 		stop()
 	}
 

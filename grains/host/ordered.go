@@ -254,7 +254,7 @@ func (h *Host) waitsFor(grain wire.ID, r *request) bool {
 		}
 
 		a := h.table.find(grain)
-		if a != nil && a.gate.waitKindOf(waiting.Call, r) != notWaiting {
+		if a != nil && a.scheduler.waitKindOf(waiting.Call, r) != notWaiting {
 			return true
 		}
 	}

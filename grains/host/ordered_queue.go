@@ -92,7 +92,7 @@ func (w *queueWaiter) release() {
 	close(w.done)
 }
 
-// orderedQueues has the queues of a silo. Its lock is taken before the locks of gates.
+// orderedQueues has the queues of a silo. Its lock is taken before the locks of schedulers.
 type orderedQueues struct {
 	host *Host
 	// hasUndeclaredCalls reports whether calls have ever arrived for a kind that has no ordered methods in this build.

@@ -118,7 +118,7 @@ func (a *activation) mayBegin(leaseState *view.Standing, callerGrant view.Grant,
 // mayBeginAt is mayBegin for a caller that may have just read the lease clock. A caller that has not read it passes 0 for now.
 func mayBeginAt(a *activation, now time.Duration, leaseState *view.Standing, callerGrant view.Grant, inRunningTurn bool) (_ time.Duration, err error) {
 	h := a.host
-	if inRunningTurn && a.gate.isKilled() { // the turn that the call is a part of is fenced too
+	if inRunningTurn && a.scheduler.isKilled() { // the turn that the call is a part of is fenced too
 		return 0, errEnded
 	}
 
@@ -174,7 +174,7 @@ func (a *activation) mayContinue(ctx context.Context) error {
 		a.checkSingleTxn(ctx, t)
 	}
 
-	if !isOwnTurn && a.gate.isFenced() { // ctx may belong to a goroutine that a fenced turn has started
+	if !isOwnTurn && a.scheduler.isFenced() { // ctx may belong to a goroutine that a fenced turn has started
 		return fmt.Errorf("%s: the silo has lost the grain, now or during a turn that is still running: %w", a.id(), wire.ErrFenced)
 	}
 

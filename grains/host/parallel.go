@@ -45,11 +45,11 @@ func (a *activation) AwaitParallel(ctx context.Context, wait func()) error {
 		return a.mayContinue(ctx)
 	}
 
-	hasYielded := t.traits&reentrant != 0 && a.gate.yieldForOneCall(t)
+	hasYielded := t.traits&reentrant != 0 && a.scheduler.yieldForOneCall(t)
 	wait()
 	t.flags.clear(inParallel)
 	if hasYielded {
-		a.gate.reacquire(t, commit.Holder{})
+		a.scheduler.reacquire(t, commit.Holder{})
 	}
 
 	return a.mayContinue(ctx)

@@ -93,7 +93,7 @@ func (p *slotPause) await(ctx context.Context, activations []*activation) []*act
 	})
 
 	for len(working) > 0 && backoff.Sleep(ctx, time.Millisecond) {
-		working = slices.DeleteFunc(working, func(a *activation) bool { return a.gate.isQuiescent() })
+		working = slices.DeleteFunc(working, func(a *activation) bool { return a.scheduler.isQuiescent() })
 	}
 
 	return working

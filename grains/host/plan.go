@@ -42,7 +42,7 @@ type Planner interface {
 }
 
 // planQueues has the plan queues of this silo's grains. It wraps commit.Lines with a lock, and with the waiting calls. Its lock
-// is taken after the lock of a gate.
+// is taken after the lock of a scheduler.
 type planQueues struct {
 	mu      sync.Mutex
 	state   commit.Lines
@@ -160,8 +160,8 @@ func (p *planner) Away() {
 
 func (p *planner) yieldTurn() {
 	if !p.hasYielded {
-		p.activation.gate.unpin(p.turn)
-		p.hasYielded = p.activation.gate.yieldForOneCall(p.turn)
+		p.activation.scheduler.unpin(p.turn)
+		p.hasYielded = p.activation.scheduler.yieldForOneCall(p.turn)
 	}
 }
 
@@ -185,7 +185,7 @@ func (p *planner) Back(ctx context.Context, next commit.Holder) error {
 
 	a := p.activation
 	if p.hasYielded {
-		a.gate.reacquire(p.turn, next)
+		a.scheduler.reacquire(p.turn, next)
 	}
 
 	p.hasYielded = false
@@ -212,9 +212,9 @@ type planPart struct {
 // participants names one grain of each other silo, through which that silo learns how the attempt ends. reply.Late is set if the
 // attempt is late on any silo.
 func (p *planner) Enter(ctx context.Context, holder commit.Holder) (participants []commit.Participant, reply link.PlanReply, err error) {
-	p.activation.gate.lock()
-	p.activation.gate.noteTransaction(holder) // it will wait for the older transactions in the queue, so a move must admit them
-	p.activation.gate.unlock()
+	p.activation.scheduler.lock()
+	p.activation.scheduler.noteTransaction(holder) // it will wait for the older transactions in the queue, so a move must admit them
+	p.activation.scheduler.unlock()
 	h := p.activation.host
 	parts := h.splitPlan(p.activation.id(), p.plan)
 	reply = h.enterPlanQueues(h.Addr, link.PlanRequest{By: holder, Steps: parts[0].steps})

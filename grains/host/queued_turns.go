@@ -88,21 +88,21 @@ func passTurn(ctx context.Context, t *turn, r *request) *turn {
 		return nil
 	}
 
-	g := &t.activation.gate
-	g.lock()
+	sched := &t.activation.scheduler
+	sched.lock()
 	wounds := exitLocked(t)
 
 	var next *turn
-	if g.phase == serving && len(g.turns) == 0 && g.turnstile.Passes(commit.Holder{}, 0, false) && !r.traits.ReadOnly && !r.traits.Reentrant {
+	if sched.phase == serving && len(sched.turns) == 0 && sched.turnstile.Passes(commit.Holder{}, 0, false) && !r.traits.ReadOnly && !r.traits.Reentrant {
 		next = newTurn(ctx, t.activation, r)
 
-		pending, moreWounds := g.requestTurn(next, commit.Holder{}, 0, false, false, false)
+		pending, moreWounds := sched.requestTurn(next, commit.Holder{}, 0, false, false, false)
 		wounds = append(wounds, moreWounds...)
 		if pending != nil {
 			next = nil
 		}
 	}
-	g.unlockAndWound(wounds)
+	sched.unlockAndWound(wounds)
 
 	return next
 }

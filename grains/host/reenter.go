@@ -27,9 +27,9 @@ type reentry struct {
 }
 
 // isPartOfRunningTurn reports whether the turn that a call has reentered is still in progress. If so, the call may run even where
-// no new turn may start. The gate is locked.
-func (g *gate) isPartOfRunningTurn(reentered reentry) bool {
-	return reentered.nestedIn != 0 && g.turnstile.Has(reentered.nestedIn) || reentered.partOf != 0 && g.turnOf(reentered.partOf) != nil
+// no new turn may start. The scheduler is locked.
+func (sched *scheduler) isPartOfRunningTurn(reentered reentry) bool {
+	return reentered.nestedIn != 0 && sched.turnstile.Has(reentered.nestedIn) || reentered.partOf != 0 && sched.turnOf(reentered.partOf) != nil
 }
 
 // findReentry finds the turns of this grain that wait for a call. If the call is in their transaction, it is nested in the last
@@ -52,7 +52,7 @@ func (a *activation) findReentry(t *turn, r *request) (reentered reentry, err er
 			return reentry{nestedIn: l.Call}, nil
 		}
 
-		switch a.gate.waitKindOf(l.Call, r) {
+		switch a.scheduler.waitKindOf(l.Call, r) {
 		case waitsWithoutTurn:
 			reentered.partOf = l.Call
 		case waitsReading:
@@ -90,21 +90,21 @@ func (t *turn) isInFailedAttempt() bool {
 
 // awaitNesting waits until a call of a transaction may be nested in the turn nestedIn. Calls that the transaction makes in
 // parallel may all reenter that turn, and must run one at a time. The error is errAttemptOver if the method of the turn may have
-// continued. Any other error means that the wait has timed out. The gate is locked before and after, not in between.
-func (g *gate) awaitNesting(ctx context.Context, nestedIn commit.CallID) error {
-	if g.hasNested(nestedIn) {
+// continued. Any other error means that the wait has timed out. The scheduler is locked before and after, not in between.
+func (sched *scheduler) awaitNesting(ctx context.Context, nestedIn commit.CallID) error {
+	if sched.hasNested(nestedIn) {
 		limit := maxWait
 		if deadline, ok := ctx.Deadline(); ok {
 			limit = time.Until(deadline)
 		}
 
-		isFree := g.waitWhile(ctx, limit, func() bool { return g.hasNested(nestedIn) })
+		isFree := sched.waitWhile(ctx, limit, func() bool { return sched.hasNested(nestedIn) })
 		if !isFree {
 			return errNestedTooLong
 		}
 	}
 
-	outer := g.turnOf(nestedIn)
+	outer := sched.turnOf(nestedIn)
 	if outer != nil && outer.isInFailedAttempt() {
 		return errAttemptOver
 	}
@@ -125,11 +125,11 @@ const (
 )
 
 // waitKindOf returns how the turn of a call waits for r.
-func (g *gate) waitKindOf(call commit.CallID, r *request) waitKind {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) waitKindOf(call commit.CallID, r *request) waitKind {
+	sched.lock()
+	defer sched.unlock()
 
-	switch t := g.turnOf(call); {
+	switch t := sched.turnOf(call); {
 	case t == nil:
 		return notWaiting
 	case t.state&yieldedForCall != 0:
@@ -179,7 +179,7 @@ func (h *Host) Within(ctx context.Context) (grain wire.ID, ok bool) {
 		s.mu.Unlock()
 
 		for _, a := range candidates {
-			if a != nil && a.gate.hasTurn(l.Call) {
+			if a != nil && a.scheduler.hasTurn(l.Call) {
 				return l.Grain, true
 			}
 		}

@@ -27,7 +27,7 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 	if err := a.maySave(ctx, s); err != nil {
 		return err
 	}
-	defer a.states.unloadReminders(&a.gate)
+	defer a.states.unloadReminders(&a.scheduler)
 
 	err := a.host.Blocks.Swap(ctx, commit.StateKey{Grain: a.id(), State: wire.ReminderState}, func(stored []byte) ([]byte, error) {
 		reminders, err := wire.ReminderCodec.Decode(stored)
@@ -54,31 +54,31 @@ func (a *activation) keepTurnForReminders(ctx context.Context, t *turn) {
 		return
 	}
 
-	g := &a.gate
-	g.lock()
-	defer g.unlock()
+	sched := &a.scheduler
+	sched.lock()
+	defer sched.unlock()
 
 	if a.remindersAreBusy() {
-		g.waitWhile(ctx, slowTurn, func() bool { return a.remindersAreBusy() && !g.holderWaits() })
+		sched.waitWhile(ctx, slowTurn, func() bool { return a.remindersAreBusy() && !sched.holderWaits() })
 	}
 	if !a.remindersAreBusy() {
 		t.flags.set(keepsTurn)
 	}
 }
 
-// remindersAreBusy reports whether a transaction that uses the reminders could have to wait for another. The gate is locked.
+// remindersAreBusy reports whether a transaction that uses the reminders could have to wait for another. The scheduler is locked.
 func (a *activation) remindersAreBusy() bool {
-	_, locked := a.gate.turnstile.Held()
+	_, locked := a.scheduler.turnstile.Held()
 	reminders := a.states.find(wire.ReminderState)
 
 	return locked || reminders != nil && reminders.versions.Tentative()
 }
 
-// holderWaits reports whether an attempt that has the lock, or has released it early, waits for the turn. The gate is locked.
-func (g *gate) holderWaits() bool {
-	holder, _ := g.turnstile.Held()
-	for _, w := range g.waiting {
-		if w.branch != nil && (w.branch.Holder.Attempt == holder.Attempt || g.turnstile.Passed(w.branch.Holder.Attempt)) {
+// holderWaits reports whether an attempt that has the lock, or has released it early, waits for the turn. The scheduler is locked.
+func (sched *scheduler) holderWaits() bool {
+	holder, _ := sched.turnstile.Held()
+	for _, w := range sched.waiting {
+		if w.branch != nil && (w.branch.Holder.Attempt == holder.Attempt || sched.turnstile.Passed(w.branch.Holder.Attempt)) {
 			return true
 		}
 	}
@@ -182,6 +182,6 @@ func (h *Host) SetExpiry(ctx context.Context, id wire.ID, s wire.Store, expiresA
 // UnloadReminders makes an active grain reload its reminders, unless a transaction is using them.
 func (h *Host) UnloadReminders(id wire.ID) {
 	if a := h.table.find(id); a != nil {
-		a.states.unloadReminders(&a.gate)
+		a.states.unloadReminders(&a.scheduler)
 	}
 }

@@ -190,7 +190,7 @@ func (a *activation) awaitFinish(finished, graceOver <-chan struct{}) bool {
 		case <-timer.C:
 			return false
 		case <-returnDeadline:
-			if len(a.gate.turnsWhere(func(t *turn) bool { return t.fenceError() != nil })) > 0 {
+			if len(a.scheduler.turnsWhere(func(t *turn) bool { return t.fenceError() != nil })) > 0 {
 				return false
 			}
 			continue
@@ -202,7 +202,7 @@ func (a *activation) awaitFinish(finished, graceOver <-chan struct{}) bool {
 			match = func(t *turn) bool { return t.isBackgroundOrTimer() || t.isIterator() }
 		}
 
-		if a.gate.fenceMatching(match) {
+		if a.scheduler.fenceMatching(match) {
 			a.host.Logger.Warn("work was cancelled because its grain moves and its grace period is over", "grain", a.id().String())
 			returnDeadline = time.After(returnTimeout)
 		}

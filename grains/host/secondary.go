@@ -38,7 +38,7 @@ const (
 // errSlowTurn means that a call was not run, and should go to the secondary activation.
 var errSlowTurn = errors.New("a slow method has the turn")
 
-// secondary is a second activation of a grain, which serves only its reminders. The gate of the primary activation guards
+// secondary is a second activation of a grain, which serves only its reminders. The scheduler of the primary activation guards
 // the other fields.
 type secondary struct {
 	*activation
@@ -66,10 +66,10 @@ func (a *activation) mayUseSecondary(r *request, reentered reentry) bool {
 		return false
 	}
 
-	a.gate.lock()
-	defer a.gate.unlock()
+	a.scheduler.lock()
+	defer a.scheduler.unlock()
 
-	return !slices.Contains(a.gate.primaryOnly, attempt.ID)
+	return !slices.Contains(a.scheduler.primaryOnly, attempt.ID)
 }
 
 // hasUsedSecondary reports whether the transaction of a branch has used the secondary activation. The branch may be nil.
@@ -78,19 +78,19 @@ func (a *activation) hasUsedSecondary(branch *link.Branch) bool {
 		return false
 	}
 
-	a.gate.lock()
-	secondaryAct := a.gate.secondary
-	a.gate.unlock()
+	a.scheduler.lock()
+	secondaryAct := a.scheduler.secondary
+	a.scheduler.unlock()
 
 	return secondaryAct != nil && a.host.attempts.hasReported(branch.Holder.Attempt, secondaryAct.activation)
 }
 
 // restrictToPrimary records a transaction that has used the secondary activation, and now needs the grain itself. Its next
 // attempts wait for the primary activation.
-func (g *gate) restrictToPrimary(txID commit.ID) {
-	g.lock()
-	defer g.unlock()
-	g.primaryOnly = append(g.primaryOnly[max(len(g.primaryOnly)+1-maxPrimaryOnly, 0):], txID)
+func (sched *scheduler) restrictToPrimary(txID commit.ID) {
+	sched.lock()
+	defer sched.unlock()
+	sched.primaryOnly = append(sched.primaryOnly[max(len(sched.primaryOnly)+1-maxPrimaryOnly, 0):], txID)
 }
 
 // restrictIfBothUsed is called after a call of a transaction, and when a hook reports its own transaction. Calls that a
@@ -99,40 +99,40 @@ func (g *gate) restrictToPrimary(txID commit.ID) {
 func restrictIfBothUsed(a *activation, branch *link.Branch) {
 	attempt := branch.Holder.Attempt
 	if a.hasUsedSecondary(branch) && a.host.attempts.hasReported(attempt, a) {
-		a.gate.restrictToPrimary(attempt.ID)
+		a.scheduler.restrictToPrimary(attempt.ID)
 	}
 }
 
 // hasSlowTurn reports whether a slow method or a backlog delays a request that has already waited for elapsed, and no transaction
 // uses the grain's own copy of the reminders.
 func (a *activation) hasSlowTurn(elapsed time.Duration) bool {
-	a.gate.lock()
-	defer a.gate.unlock()
+	a.scheduler.lock()
+	defer a.scheduler.unlock()
 	return a.hasSlowTurnLocked(elapsed)
 }
 
-// hasSlowTurnLocked is hasSlowTurn while the gate is locked.
+// hasSlowTurnLocked is hasSlowTurn while the scheduler is locked.
 func (a *activation) hasSlowTurnLocked(elapsed time.Duration) bool {
-	g := &a.gate
+	sched := &a.scheduler
 	now := a.host.Now()
 
 	// Once there is a secondary activation, waiting saves nothing.
-	overdue := elapsed >= backlogWait || g.secondary != nil
+	overdue := elapsed >= backlogWait || sched.secondary != nil
 	slow := func(t *turn) bool {
 		return t.state&yieldedForCall == 0 && (t.startedAt != 0 && t.startedAt.since(now) >= slowTurn || overdue && t.traits&inBacklog != 0)
 	}
 
-	return g.allowsSecondary(&a.states) && (overdue && len(g.backlog) > 0 || slices.ContainsFunc(g.turns, slow))
+	return sched.allowsSecondary(&a.states) && (overdue && len(sched.backlog) > 0 || slices.ContainsFunc(sched.turns, slow))
 }
 
-// allowsSecondary reports whether the grain is serving, and no transaction uses its own copy of the reminders. The gate is
+// allowsSecondary reports whether the grain is serving, and no transaction uses its own copy of the reminders. The scheduler is
 // locked.
-func (g *gate) allowsSecondary(states *txnStates) bool {
-	holder, locked := g.turnstile.Held()
+func (sched *scheduler) allowsSecondary(states *txnStates) bool {
+	holder, locked := sched.turnstile.Held()
 	inUse := func(c *cell) bool {
 		return c.key.State == wire.ReminderState && (locked && c.owner == holder.Attempt || c.versions.Tentative())
 	}
-	return g.phase == serving && !states.any(inUse)
+	return sched.phase == serving && !states.any(inUse)
 }
 
 // escapesCycle reports whether the secondary activation can serve a request that a turn of the grain waits for. If a transaction
@@ -144,10 +144,10 @@ func (r *request) escapesCycle(ctx context.Context, a *activation) bool {
 	}
 
 	for elapsed := time.Duration(0); ; elapsed += backlogWait {
-		a.gate.lock()
-		serves := a.gate.phase == serving
-		r.inCycle = a.gate.allowsSecondary(&a.states)
-		a.gate.unlock()
+		a.scheduler.lock()
+		serves := a.scheduler.phase == serving
+		r.inCycle = a.scheduler.allowsSecondary(&a.states)
+		a.scheduler.unlock()
 
 		if r.inCycle || !serves || elapsed >= capacityWait || !backoff.Sleep(ctx, backlogWait) {
 			return r.inCycle
@@ -163,7 +163,7 @@ func (a *activation) untilSlowTurn(ctx context.Context, call commit.CallID, mayD
 	go func() {
 		for elapsed := time.Duration(0); !mayDivert || !a.hasSlowTurn(elapsed); elapsed += backlogWait {
 			if elapsed == slowTurn {
-				a.gate.overtakeBacklog(call)
+				a.scheduler.overtakeBacklog(call)
 			}
 
 			if !backoff.Sleep(ctx, backlogWait) {
@@ -178,32 +178,32 @@ func (a *activation) untilSlowTurn(ctx context.Context, call commit.CallID, mayD
 }
 
 // overtakeBacklog moves the backlog to the end of the queue, if the given call is still waiting.
-func (g *gate) overtakeBacklog(call commit.CallID) {
+func (sched *scheduler) overtakeBacklog(call commit.CallID) {
 	var wounds []commit.Attempt
-	g.lock()
+	sched.lock()
 
-	for _, delivery := range g.backlog {
-		if g.waiting[call] == nil || g.waiting[delivery] == nil {
+	for _, delivery := range sched.backlog {
+		if sched.waiting[call] == nil || sched.waiting[delivery] == nil {
 			continue
 		}
 
-		wounds = append(wounds, g.signal(g.turnstile.Cancel(delivery))...)
-		granted, signals := g.turnstile.Arrive(delivery, commit.Holder{}, 0)
+		wounds = append(wounds, sched.signal(sched.turnstile.Cancel(delivery))...)
+		granted, signals := sched.turnstile.Arrive(delivery, commit.Holder{}, 0)
 		if granted {
 			signals = append(signals, commit.Signal{Kind: commit.Grant, Call: delivery})
 		}
 
-		wounds = append(wounds, g.signal(signals)...)
+		wounds = append(wounds, sched.signal(signals)...)
 	}
 
-	g.unlockAndWound(wounds)
+	sched.unlockAndWound(wounds)
 }
 
 // leaveBacklog records that a delivery has stopped waiting.
-func (g *gate) leaveBacklog(delivery commit.CallID) {
-	g.lock()
-	defer g.unlock()
-	g.backlog = without(g.backlog, delivery)
+func (sched *scheduler) leaveBacklog(delivery commit.CallID) {
+	sched.lock()
+	defer sched.unlock()
+	sched.backlog = without(sched.backlog, delivery)
 }
 
 // runAtSecondary runs a call at the secondary activation, if that is still needed. Its results are those of run. It changes
@@ -212,21 +212,21 @@ func (a *activation) runAtSecondary(ctx context.Context, r *request) (callOutcom
 	// An attempt that has used the secondary stays there. Any other call goes back to the primary if the slow turn has
 	// ended.
 	usedSecondary := a.hasUsedSecondary(r.branch)
-	a.gate.lock()
+	a.scheduler.lock()
 
 	switch {
-	case a.gate.phase != serving:
-		a.gate.unlock()
+	case a.scheduler.phase != serving:
+		a.scheduler.unlock()
 		return notRun, errEnded
-	case r.inCycle && a.gate.allowsSecondary(&a.states):
+	case r.inCycle && a.scheduler.allowsSecondary(&a.states):
 	case !usedSecondary && !a.hasSlowTurnLocked(backlogWait):
-		a.gate.unlock()
+		a.scheduler.unlock()
 		return a.run(ctx, r)
 	}
 
-	s := a.gate.enterSecondary(a.newSecondary)
-	a.gate.unlock()
-	defer a.gate.leaveSecondary(s)
+	s := a.scheduler.enterSecondary(a.newSecondary)
+	a.scheduler.unlock()
+	defer a.scheduler.leaveSecondary(s)
 
 	r.diverted = true
 	return s.run(ctx, r)
@@ -241,7 +241,7 @@ func (a *activation) AwaitRoom(ctx context.Context, reminders wire.Reminders) bo
 		return false
 	}
 
-	since := primary.gate.noteFull(a, reminders)
+	since := primary.scheduler.noteFull(a, reminders)
 	for !slices.ContainsFunc(reminders, a.Finished) {
 		if time.Since(since) >= capacityWait || !backoff.Sleep(ctx, backlogWait) {
 			return false
@@ -253,16 +253,16 @@ func (a *activation) AwaitRoom(ctx context.Context, reminders wire.Reminders) bo
 
 // noteFull returns since when the secondary activation act has had the same reminders and no capacity for more, or zero if it has
 // ended.
-func (g *gate) noteFull(act *activation, reminders wire.Reminders) time.Time {
+func (sched *scheduler) noteFull(act *activation, reminders wire.Reminders) time.Time {
 	ids := make([]uint64, len(reminders))
 	for i := range reminders {
 		ids[i] = reminders[i].ID
 	}
 
-	g.lock()
-	defer g.unlock()
+	sched.lock()
+	defer sched.unlock()
 
-	s := g.secondary
+	s := sched.secondary
 	if s == nil || s.activation != act {
 		return time.Time{}
 	}
@@ -278,50 +278,50 @@ func (g *gate) noteFull(act *activation, reminders wire.Reminders) time.Time {
 func (a *activation) newSecondary() *secondary {
 	s := &secondary{activation: newActivation(a.host, a.shard, a.id(), a.kind, a.grant())}
 	// With an instance in place, the first turn loads no durable state and calls no OnActivate.
-	s.gate.impl = s.core.NewGrain()
+	s.scheduler.impl = s.core.NewGrain()
 	return s
 }
 
 // enterSecondary counts a call of the secondary activation, which it creates if there is none. The primary activation
-// does not end before leaveSecondary. The gate is locked.
-func (g *gate) enterSecondary(create func() *secondary) *secondary {
-	if g.secondary == nil {
-		g.secondary = create()
+// does not end before leaveSecondary. The scheduler is locked.
+func (sched *scheduler) enterSecondary(create func() *secondary) *secondary {
+	if sched.secondary == nil {
+		sched.secondary = create()
 	}
 
-	g.secondary.calls++
-	g.yielded++
-	return g.secondary
+	sched.secondary.calls++
+	sched.yielded++
+	return sched.secondary
 }
 
-func (g *gate) leaveSecondary(s *secondary) {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) leaveSecondary(s *secondary) {
+	sched.lock()
+	defer sched.unlock()
 	s.calls--
-	g.yielded--
-	g.checkDrained()
+	sched.yielded--
+	sched.checkDrained()
 }
 
 // endSecondary ends the secondary activation, because a transaction needs the grain's own copy of the reminders. It waits for
-// the secondary's transactions, for slowTurn at most. The gate is locked before and after, not in between.
-func (g *gate) endSecondary() {
-	for start := time.Now(); g.secondary != nil && time.Since(start) < slowTurn; {
-		if g.secondary.isIdle() {
-			g.secondary = nil
+// the secondary's transactions, for slowTurn at most. The scheduler is locked before and after, not in between.
+func (sched *scheduler) endSecondary() {
+	for start := time.Now(); sched.secondary != nil && time.Since(start) < slowTurn; {
+		if sched.secondary.isIdle() {
+			sched.secondary = nil
 			break
 		}
 
-		g.unlock()
+		sched.unlock()
 		time.Sleep(time.Millisecond)
-		g.lock()
+		sched.lock()
 	}
 }
 
 // isIdle reports whether the secondary activation has no calls, and the outcomes of all its transactions are known.
 func (s *secondary) isIdle() bool {
-	s.gate.lock()
-	defer s.gate.unlock()
-	return s.calls == 0 && s.gate.turnstile.Idle() && !s.states.any(func(c *cell) bool { return c.versions.Tentative() })
+	s.scheduler.lock()
+	defer s.scheduler.unlock()
+	return s.calls == 0 && s.scheduler.turnstile.Idle() && !s.states.any(func(c *cell) bool { return c.versions.Tentative() })
 }
 
 // hasReported reports whether an activation has given its record to the attempt's transaction.

@@ -20,9 +20,9 @@ func isWorkStored(ctx context.Context, a *activation, b wire.Background) (bool, 
 		return exists, err
 	}
 
-	a.gate.lock()
-	secondaryAct := a.gate.secondary
-	a.gate.unlock()
+	a.scheduler.lock()
+	secondaryAct := a.scheduler.secondary
+	a.scheduler.unlock()
 
 	switch {
 	case secondaryAct == nil || !lacksReminder(secondaryAct, b.ID):
@@ -38,8 +38,8 @@ func isWorkStored(ctx context.Context, a *activation, b wire.Background) (bool, 
 // lacksReminder reports whether the secondary activation has a copy or a draft of the reminders that lacks the reminder with this
 // id.
 func lacksReminder(s *secondary, id uint64) bool {
-	s.gate.lock()
-	defer s.gate.unlock()
+	s.scheduler.lock()
+	defer s.scheduler.unlock()
 
 	reminders := s.states.find(wire.ReminderState)
 	if reminders == nil {

@@ -240,7 +240,7 @@ func tryWithSuccessors(ctx context.Context, h *Host, target wire.ID, kind *wire.
 		}
 
 		// After an erasure, only the sender knows whether its event still exists.
-		if r.background != nil && a.gate.isKilled() {
+		if r.background != nil && a.scheduler.isKilled() {
 			return v, err
 		}
 

@@ -20,7 +20,7 @@ import (
 // (hooks.go).
 //
 // That turn is nested in the first call's. So the first call keeps its place, and if it gives up, the startup still has the turn. Other
-// calls wait at the gate as usual. If the startup fails, they all get its error.
+// calls wait in the scheduler's queue as usual. If the startup fails, they all get its error.
 
 // startup is the activation of a grain while it is in progress.
 type startup struct {
@@ -74,12 +74,12 @@ func (a *activation) activate(ctx context.Context, t *turn, r *request) (impl an
 	_, takesOver := impl.(grains.HandsOver)
 	if !hasHook && !takesOver && len(saved) == 0 {
 		a.host.handovers.take(a.id(), a.token) // frees what a build with HandOver may have sent
-		a.gate.setInstance(impl)
+		a.scheduler.setInstance(impl)
 		return impl, false, nil
 	}
 
 	s := a.newStartup(t)
-	a.gate.beginStartup(s, t.call)
+	a.scheduler.beginStartup(s, t.call)
 	t.branch.Waits() // the hook's transactions may be queued behind this attempt for serial execution
 	go a.runStartup(s, impl, saved)
 
@@ -122,8 +122,8 @@ func (a *activation) construct() (impl any, saved []wire.Saved, err error) {
 
 	cells, saved := grain.Fields()
 
-	a.gate.lock()
-	defer a.gate.unlock()
+	a.scheduler.lock()
+	defer a.scheduler.unlock()
 	a.states.bind(a.id(), cells)
 
 	return impl, saved, nil
@@ -194,7 +194,7 @@ func (a *activation) runStartup(s *startup, impl any, saved []wire.Saved) {
 	if s.impl == nil {
 		a.failActivation(s.failure)
 	}
-	a.gate.endStartup(s, a.host.now())
+	a.scheduler.endStartup(s, a.host.now())
 }
 
 // activationTimeout explains the error of an activation whose deadline has passed.
@@ -253,7 +253,7 @@ func (a *activation) loadAndActivate(ctx context.Context, impl any, saved []wire
 
 // failActivation ends an activation that has no instance. The waiting calls get the failure, or retry if that is nil.
 func (a *activation) failActivation(failure *activationFailure) {
-	a.gate.failWaiters(failure)
+	a.scheduler.failWaiters(failure)
 	if failure != nil && a.isWorker() {
 		a.host.failWorkerQueue(failure)
 	}
@@ -262,57 +262,57 @@ func (a *activation) failActivation(failure *activationFailure) {
 }
 
 // beginStartup gives the turn to a startup, nested in the turn of the first call.
-func (g *gate) beginStartup(s *startup, first commit.CallID) {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) beginStartup(s *startup, first commit.CallID) {
+	sched.lock()
+	defer sched.unlock()
 
-	g.enterHook(s.turn, first)
-	g.startup = s
-	if g.moving {
-		g.cancelStartupSoon()
+	sched.enterHook(s.turn, first)
+	sched.startup = s
+	if sched.moving {
+		sched.cancelStartupSoon()
 	}
 }
 
 // endStartup ends the turn of a startup, and stores the instance if the startup has created one.
-func (g *gate) endStartup(s *startup, now time.Duration) {
-	g.lock()
-	g.startup = nil
-	g.impl = s.impl
-	g.noteUse(now)
+func (sched *scheduler) endStartup(s *startup, now time.Duration) {
+	sched.lock()
+	sched.startup = nil
+	sched.impl = s.impl
+	sched.noteUse(now)
 
-	wounds := g.leave(s.turn)
-	wounds = append(wounds, g.signal(g.turnstile.Warm())...)
-	g.checkDrained()
-	g.unlockAndWound(wounds)
+	wounds := sched.leave(s.turn)
+	wounds = append(wounds, sched.signal(sched.turnstile.Warm())...)
+	sched.checkDrained()
+	sched.unlockAndWound(wounds)
 }
 
-// cancelStartupSoon cancels a startup after a short grace period, because the grain is leaving this silo. The gate is locked.
-func (g *gate) cancelStartupSoon() {
-	if s := g.startup; s != nil {
+// cancelStartupSoon cancels a startup after a short grace period, because the grain is leaving this silo. The scheduler is locked.
+func (sched *scheduler) cancelStartupSoon() {
+	if s := sched.startup; s != nil {
 		time.AfterFunc(wire.Grace, func() { s.cancel(errEnded) })
 	}
 }
 
 // startupDone returns a channel that is closed when the startup has ended, or nil if there is none.
-func (g *gate) startupDone() <-chan struct{} {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) startupDone() <-chan struct{} {
+	sched.lock()
+	defer sched.unlock()
 
-	if g.startup == nil {
+	if sched.startup == nil {
 		return nil
 	}
 
-	return g.startup.done
+	return sched.startup.done
 }
 
 // failWaiters refuses all calls. Those that wait now are told why.
-func (g *gate) failWaiters(failure *activationFailure) {
-	g.lock()
-	for _, w := range g.waiting {
+func (sched *scheduler) failWaiters(failure *activationFailure) {
+	sched.lock()
+	for _, w := range sched.waiting {
 		w.failure = failure
 	}
 
-	g.unlockAndWound(g.refuseCalls())
+	sched.unlockAndWound(sched.refuseCalls())
 }
 
 // A call that a startup makes may take minWoundDelay before the transactions that wait for the startup are wounded. The wounds
@@ -324,11 +324,11 @@ const (
 
 // woundWaiters wounds the transactions that wait for the startup, while a call that the startup has made is slow. That call may wait for
 // a turn or a lock that one of them holds, on any silo. The caller calls stop when the call has returned.
-func (g *gate) woundWaiters() (stop func()) {
+func (sched *scheduler) woundWaiters() (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		for delay := minWoundDelay; backoff.Sleep(ctx, delay); delay = backoff.Next(delay, maxWoundDelay) {
-			g.wound(g.attemptsBehindStartup())
+			sched.wound(sched.attemptsBehindStartup())
 		}
 	}()
 
@@ -336,20 +336,20 @@ func (g *gate) woundWaiters() (stop func()) {
 }
 
 // attemptsBehindStartup returns the attempts that wait for the startup.
-func (g *gate) attemptsBehindStartup() (attempts []commit.Attempt) {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) attemptsBehindStartup() (attempts []commit.Attempt) {
+	sched.lock()
+	defer sched.unlock()
 
-	if g.startup == nil || g.startup.turn.branch != nil {
+	if sched.startup == nil || sched.startup.turn.branch != nil {
 		return nil
 	}
 
-	for _, t := range g.turns {
+	for _, t := range sched.turns {
 		if t.branch != nil {
 			attempts = append(attempts, t.branch.Holder.Attempt)
 		}
 	}
-	for _, w := range g.waiting {
+	for _, w := range sched.waiting {
 		if w.branch != nil {
 			attempts = append(attempts, w.branch.Holder.Attempt)
 		}

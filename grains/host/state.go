@@ -68,20 +68,20 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, forUpdate bool)
 		return a.readSnapshot(ctx, t, branch, field, forUpdate)
 	}
 
-	g := &a.gate
+	sched := &a.scheduler
 	err = a.host.attempts.join(branch.Holder.Attempt, branch.Coordinator, a)
 	if err == nil {
-		err = g.lockStates(ctx, t, branch)
+		err = sched.lockStates(ctx, t, branch)
 	}
 
 	if err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}
 
-	g.lock()
+	sched.lock()
 	c := a.states.find(field.Number())
 	if c == nil { // the field belongs to an instance that has been replaced
-		g.unlock()
+		sched.unlock()
 		return a.doom(branch, field, errAttemptOver)
 	}
 
@@ -89,27 +89,27 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, forUpdate bool)
 		c.versions.Unknown()
 	}
 
-	if err := c.awaitReadable(ctx, g, &a.host.planQueues, branch, forUpdate); err != nil {
-		g.unlock()
+	if err := c.awaitReadable(ctx, sched, &a.host.planQueues, branch, forUpdate); err != nil {
+		sched.unlock()
 		return a.doom(branch, field, err)
 	}
 
 	// The secondary activation may have changed the reminders (secondary.go). End it, and load them again.
-	if c.setOwner(branch) && g.secondary != nil && c.key.State == wire.ReminderState && !c.versions.Tentative() {
-		g.endSecondary()
+	if c.setOwner(branch) && sched.secondary != nil && c.key.State == wire.ReminderState && !c.versions.Tentative() {
+		sched.endSecondary()
 		c.versions.Unknown()
 	}
 
 	version, known := c.versions.Current()
 	drafted := c.dirty
-	g.unlock()
+	sched.unlock()
 
 	if !known && drafted { // loading it again would lose the draft
 		return a.doom(branch, field, errTwoVersions)
 	}
 
 	if !known {
-		version, err = c.load(ctx, g, a.host.Blocks)
+		version, err = c.load(ctx, sched, a.host.Blocks)
 		if err != nil {
 			return fmt.Errorf("loading state %s of %s: %w", field.Name(), a.id(), err)
 		}
@@ -163,13 +163,13 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 
 	attempt := branch.Holder.Attempt
 	var hasLock, accepted bool
-	a.gate.lock()
+	a.scheduler.lock()
 	c := a.states.find(d.Number())
 	if c != nil {
-		hasLock, accepted = c.acceptDraft(&a.gate, attempt, d, deletes)
+		hasLock, accepted = c.acceptDraft(&a.scheduler, attempt, d, deletes)
 	}
 
-	a.gate.unlock()
+	a.scheduler.unlock()
 	switch {
 	case !hasLock:
 		return a.doom(branch, d, errAttemptOver)
@@ -180,7 +180,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	write := commit.Write{Key: c.key, Delete: true}
 	if !deletes {
 		stopwatchOf(t).restart() // encoding a large state counts as work of the method
-		write = c.write(&a.gate, branch, a.host.Limit)
+		write = c.write(&a.scheduler, branch, a.host.Limit)
 		stopwatchOf(t).pause()
 	}
 
@@ -228,8 +228,8 @@ func (a *activation) report(branch *link.Branch) {
 
 // Field implements wire.Activation.
 func (a *activation) Field(number uint32, newCell func() wire.Cell) wire.Cell {
-	a.gate.lock()
-	defer a.gate.unlock()
+	a.scheduler.lock()
+	defer a.scheduler.unlock()
 
 	c := a.states.find(number)
 	if c == nil {

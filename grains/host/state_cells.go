@@ -17,7 +17,7 @@ import (
 // that a transaction has read.
 
 // txnStates has the transactional state of one activation: a cell for each txn.State field of the grain, and one for its
-// reminders. The activation's gate guards it, and has the one lock that a transaction takes for all cells.
+// reminders. The activation's scheduler guards it, and has the one lock that a transaction takes for all cells.
 //
 // The cells are a linked list, which costs an activation one word where a slice costs three. A grain has few.
 type txnStates struct{ first *cell }
@@ -39,7 +39,7 @@ type cell struct {
 	base, draft []byte
 }
 
-// bind replaces the cells by those of a new instance of the grain. The gate is locked.
+// bind replaces the cells by those of a new instance of the grain. The scheduler is locked.
 func (s *txnStates) bind(grain wire.ID, fields []wire.Cell) {
 	s.first = nil
 	for _, field := range fields {
@@ -47,7 +47,7 @@ func (s *txnStates) bind(grain wire.ID, fields []wire.Cell) {
 	}
 }
 
-// add appends a cell. The gate is locked.
+// add appends a cell. The scheduler is locked.
 func (s *txnStates) add(key commit.StateKey, field wire.Cell) *cell {
 	last := &s.first
 	for *last != nil {
@@ -58,7 +58,7 @@ func (s *txnStates) add(key commit.StateKey, field wire.Cell) *cell {
 	return *last
 }
 
-// find returns the cell of the field with that number, or nil. The gate is locked.
+// find returns the cell of the field with that number, or nil. The scheduler is locked.
 func (s *txnStates) find(number uint32) *cell {
 	c := s.first
 	for c != nil && c.key.State != number {
@@ -67,7 +67,7 @@ func (s *txnStates) find(number uint32) *cell {
 	return c
 }
 
-// any reports whether a cell matches. The gate is locked.
+// any reports whether a cell matches. The scheduler is locked.
 func (s *txnStates) any(match func(*cell) bool) bool {
 	for c := s.first; c != nil; c = c.next {
 		if match(c) {
@@ -78,9 +78,9 @@ func (s *txnStates) any(match func(*cell) bool) bool {
 	return false
 }
 
-// drafted reports whether the attempt that has the lock has changed a state. The gate is locked.
-func (s *txnStates) drafted(g *gate) bool {
-	holder, _ := g.turnstile.Held()
+// drafted reports whether the attempt that has the lock has changed a state. The scheduler is locked.
+func (s *txnStates) drafted(sched *scheduler) bool {
+	holder, _ := sched.turnstile.Held()
 	return s.any(func(c *cell) bool { return c.dirty && c.owner == holder.Attempt })
 }
 
@@ -89,9 +89,9 @@ func (s *txnStates) drafted(g *gate) bool {
 //
 // It touches the value of a cell only to install a draft that was submitted, when the transaction's function has returned. At any
 // other time a turn of this attempt, or of the next attempt that holds the lock, may use the value.
-func (s *txnStates) applyNotice(g *gate, n link.Notice, reads []commit.Read) (failedAfterRelease bool) {
-	g.lock()
-	holder, held := g.turnstile.Held()
+func (s *txnStates) applyNotice(sched *scheduler, n link.Notice, reads []commit.Read) (failedAfterRelease bool) {
+	sched.lock()
+	holder, held := sched.turnstile.Held()
 	for c := s.first; c != nil; c = c.next {
 		drafted := held && holder.Attempt == n.Attempt && c.owner == n.Attempt && c.dirty
 		switch n.Kind {
@@ -118,25 +118,25 @@ func (s *txnStates) applyNotice(g *gate, n link.Notice, reads []commit.Read) (fa
 		}
 	}
 
-	failedAfterRelease, wounds := g.endAttempt(n)
-	g.unlockAndWound(wounds)
+	failedAfterRelease, wounds := sched.endAttempt(n)
+	sched.unlockAndWound(wounds)
 	return failedAfterRelease
 }
 
 // unloadReminders makes the next transaction reload the reminders, unless a transaction is using them. That saves the next
 // transaction an attempt that would fail on a stale copy.
-func (s *txnStates) unloadReminders(g *gate) {
-	g.lock()
-	defer g.unlock()
+func (s *txnStates) unloadReminders(sched *scheduler) {
+	sched.lock()
+	defer sched.unlock()
 
-	_, locked := g.turnstile.Held()
+	_, locked := sched.turnstile.Held()
 	if c := s.find(wire.ReminderState); c != nil && !locked && !c.versions.Tentative() {
 		c.versions.Unknown()
 	}
 }
 
 // setOwner gives the cell to the attempt that has the lock, and discards the draft of an earlier attempt. It returns false if the
-// attempt has the cell already. The gate is locked.
+// attempt has the cell already. The scheduler is locked.
 func (c *cell) setOwner(branch *link.Branch) (changed bool) {
 	if c.owner == branch.Holder.Attempt {
 		return false
@@ -148,7 +148,7 @@ func (c *cell) setOwner(branch *link.Branch) (changed bool) {
 }
 
 // load reads the state from the ledger. The caller's transaction has the lock of the state, so no other load runs concurrently.
-func (c *cell) load(ctx context.Context, g *gate, coordinator Coordinator) (version commit.Attempt, err error) {
+func (c *cell) load(ctx context.Context, sched *scheduler, coordinator Coordinator) (version commit.Attempt, err error) {
 	var value []byte
 
 	// A transaction may assume that the state does not exist, to save the load. The ledger validates that like any read.
@@ -163,8 +163,8 @@ func (c *cell) load(ctx context.Context, g *gate, coordinator Coordinator) (vers
 		return version, fmt.Errorf("the stored state is not what this silo's version of the type can decode: %w", &wire.DecodeFailure{Err: err})
 	}
 
-	g.lock()
-	defer g.unlock()
+	sched.lock()
+	defer sched.unlock()
 
 	c.versions.Loaded(version)
 	c.base = patchBase(value)
@@ -190,9 +190,9 @@ func patchBase(value []byte) []byte {
 }
 
 // acceptDraft makes d the cell's draft. hasLock reports whether the attempt still has the lock and the cell. accepted is false if
-// hasLock is false, or if another update of the field is in progress. The gate is locked.
-func (c *cell) acceptDraft(g *gate, attempt commit.Attempt, d wire.Draft, deletes bool) (hasLock, accepted bool) {
-	holder, _ := g.turnstile.Held()
+// hasLock is false, or if another update of the field is in progress. The scheduler is locked.
+func (c *cell) acceptDraft(sched *scheduler, attempt commit.Attempt, d wire.Draft, deletes bool) (hasLock, accepted bool) {
+	holder, _ := sched.turnstile.Held()
 	hasLock = holder.Attempt == attempt && c.owner == attempt
 	accepted = hasLock && d.Take()
 	if accepted {
@@ -205,16 +205,16 @@ func (c *cell) acceptDraft(g *gate, attempt commit.Attempt, d wire.Draft, delete
 }
 
 // write encodes the draft for the ledger: as a patch, if that is much smaller. limit is Config.Limit.
-func (c *cell) write(g *gate, branch *link.Branch, limit int) commit.Write {
+func (c *cell) write(sched *scheduler, branch *link.Branch, limit int) commit.Write {
 	w := commit.Write{Key: c.key, Value: c.AppendDraft(make([]byte, 0, 64))}
-	g.lock()
+	sched.lock()
 	base := c.base
 
 	if c.owner == branch.Holder.Attempt {
 		c.draft = patchBase(w.Value)
 	}
 
-	g.unlock()
+	sched.unlock()
 
 	// ModeChecks means that all silos support patches. A value must fit in one message, or no other silo could load it. So a
 	// larger value must not get into the ledger as a patch.
@@ -231,7 +231,7 @@ func (c *cell) write(g *gate, branch *link.Branch, limit int) commit.Write {
 // loadOverhead is the maximum overhead, in bytes, that the reply to a load adds to the value.
 const loadOverhead = 1 << 10
 
-// install makes the draft the current version, which is tentative. The gate is locked.
+// install makes the draft the current version, which is tentative. The scheduler is locked.
 func (c *cell) install() {
 	c.dirty = false
 

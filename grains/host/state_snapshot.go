@@ -67,10 +67,10 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, branch *link.Bra
 		return a.doom(branch, field, err)
 	}
 
-	a.gate.lock()
+	a.scheduler.lock()
 	c := a.states.find(field.Number())
-	cachedVersion, idle := c.idleVersion(&a.gate)
-	a.gate.unlock()
+	cachedVersion, idle := c.idleVersion(&a.scheduler)
+	a.scheduler.unlock()
 	v, ok := p.cached(attempt, c.key)
 	if !ok {
 		var newest []commit.Read
@@ -84,7 +84,7 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, branch *link.Bra
 
 		// The load also shows the ledger's current version, and so whether the cell's copy is out of date.
 		if idle && len(newest) > 0 && newest[0].Version != cachedVersion {
-			c.forgetOutdated(&a.gate, cachedVersion)
+			c.forgetOutdated(&a.scheduler, cachedVersion)
 		}
 	}
 
@@ -113,19 +113,19 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, branch *link.Bra
 	return &wire.Given{Value: c.stored(v.Version, v.Bytes)}
 }
 
-// idleVersion returns the current version, if that is decided and no transaction has the lock. The gate is locked.
-func (c *cell) idleVersion(g *gate) (_ commit.Attempt, ok bool) {
+// idleVersion returns the current version, if that is decided and no transaction has the lock. The scheduler is locked.
+func (c *cell) idleVersion(sched *scheduler) (_ commit.Attempt, ok bool) {
 	version, known := c.versions.Current()
-	_, locked := g.turnstile.Held()
+	_, locked := sched.turnstile.Held()
 	return version, known && !locked && !c.versions.Tentative()
 }
 
 // forgetOutdated forgets a version that another activation has replaced. Otherwise each read-only transaction would run twice
 // until a writer arrives.
-func (c *cell) forgetOutdated(g *gate, version commit.Attempt) {
-	g.lock()
-	defer g.unlock()
-	if current, idle := c.idleVersion(g); idle && current == version {
+func (c *cell) forgetOutdated(sched *scheduler, version commit.Attempt) {
+	sched.lock()
+	defer sched.unlock()
+	if current, idle := c.idleVersion(sched); idle && current == version {
 		c.versions.Unknown()
 	}
 }

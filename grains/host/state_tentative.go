@@ -27,8 +27,8 @@ var errYieldsToPlans = fmt.Errorf("the transaction gives way to transactions wit
 //   - An attempt that is not in the grain's plan queue waits for the outcomes of planned versions.
 //   - Any attempt waits while commit.Versions.Unsettled is true.
 //
-// The gate is locked before and after.
-func (c *cell) awaitReadable(ctx context.Context, g *gate, queues *planQueues, branch *link.Branch, forUpdate bool) error {
+// The scheduler is locked before and after.
+func (c *cell) awaitReadable(ctx context.Context, sched *scheduler, queues *planQueues, branch *link.Branch, forUpdate bool) error {
 	attempt := branch.Holder.Attempt
 	if c.dirty && c.owner == attempt {
 		return nil
@@ -39,25 +39,25 @@ func (c *cell) awaitReadable(ctx context.Context, g *gate, queues *planQueues, b
 		c.versions.Finished(commit.Attempt{ID: attempt.ID, N: attempt.N - 1}, false, false)
 	}
 
-	waited := forUpdate && g.turnstile.Passed(c.reader)
+	waited := forUpdate && sched.turnstile.Passed(c.reader)
 	if waited { // otherwise this attempt could commit before the reader, which would then fail with all its dependents
-		g.waitWhile(ctx, tuning.Get().GiveWayAfter, func() bool { return g.turnstile.Passed(c.reader) })
+		sched.waitWhile(ctx, tuning.Get().GiveWayAfter, func() bool { return sched.turnstile.Passed(c.reader) })
 	}
 
 	if c.owner != attempt && c.versions.Undecided(c.planned) && !queues.has(commit.Place{Attempt: attempt, Grain: c.key.Grain}) {
-		if !c.awaitPlannedOutcomes(ctx, g, branch) {
+		if !c.awaitPlannedOutcomes(ctx, sched, branch) {
 			return errYieldsToPlans
 		}
 	} else if !waited && !c.versions.Unsettled() {
 		return nil
 	}
 
-	if !g.waitWhile(ctx, tuning.Get().OutcomeTime, c.versions.Unsettled) && ctx.Err() == nil {
+	if !sched.waitWhile(ctx, tuning.Get().OutcomeTime, c.versions.Unsettled) && ctx.Err() == nil {
 		c.versions.Trust()
 	}
 
-	// The gate was unlocked during the waits, so the attempt may have lost the lock.
-	if holder, _ := g.turnstile.Held(); holder.Attempt != attempt || ctx.Err() != nil {
+	// The scheduler was unlocked during the waits, so the attempt may have lost the lock.
+	if holder, _ := sched.turnstile.Held(); holder.Attempt != attempt || ctx.Err() != nil {
 		return errAttemptOver
 	}
 
@@ -70,19 +70,19 @@ func (c *cell) awaitReadable(ctx context.Context, g *gate, queues *planQueues, b
 //
 // After a first wait it wounds the younger attempts that have released the lock early. If a second wait does not suffice, the
 // caller aborts its own attempt, because the planned attempts may need the locks that it holds.
-func (c *cell) awaitPlannedOutcomes(ctx context.Context, g *gate, branch *link.Branch) bool {
+func (c *cell) awaitPlannedOutcomes(ctx context.Context, sched *scheduler, branch *link.Branch) bool {
 	undecided := func() bool { return c.versions.Undecided(c.planned) }
-	if g.waitWhile(ctx, tuning.Get().WoundAfter, undecided) {
+	if sched.waitWhile(ctx, tuning.Get().WoundAfter, undecided) {
 		return true
 	}
 
-	wounds := g.signal(g.turnstile.WoundPassed(branch.Holder))
-	g.unlockAndWound(wounds)
-	g.lock()
+	wounds := sched.signal(sched.turnstile.WoundPassed(branch.Holder))
+	sched.unlockAndWound(wounds)
+	sched.lock()
 	limit := tuning.Get().GiveWayAfter
 	if branch.Mode&link.ModePlanned == 0 { // a planned attempt does not wait longer, because others may be waiting for it
 		limit = backoff.Doubled(limit, int(min(branch.Holder.Attempt.N-1, 8)), tuning.Get().OutcomeTime)
 	}
 
-	return g.waitWhile(ctx, limit, undecided)
+	return sched.waitWhile(ctx, limit, undecided)
 }

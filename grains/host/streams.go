@@ -9,7 +9,7 @@ import (
 )
 
 // A method that returns an iterator runs on a goroutine of its own, in the turns of the calls that ask for elements. wire.Streams
-// implements that, and this file has the methods that it needs from the activation. The gate keeps the open iterators, so an
+// implements that, and this file has the methods that it needs from the activation. The scheduler keeps the open iterators, so an
 // activation with an open iterator is not idle. "Stream" in this file means an open iterator, not a stream of events.
 //
 // A pull is a call that asks for elements. If its reply is sent while the method is still running, wire.Streams calls Keep. The
@@ -20,7 +20,7 @@ import (
 func (a *activation) Streams() *wire.Streams {
 	a.host.Meter.pin(a)
 
-	return a.gate.openIterators(func() *wire.Streams {
+	return a.scheduler.openIterators(func() *wire.Streams {
 		streams := wire.NewStreams(a.host.ReaderPause, a.endUnread)
 		streams.Room = &a.host.streams // the silo's capacity for open iterators
 		return streams
@@ -28,26 +28,28 @@ func (a *activation) Streams() *wire.Streams {
 }
 
 // openIterators returns the activation's set of open iterators, which it creates if there is none.
-func (g *gate) openIterators(create func() *wire.Streams) *wire.Streams {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) openIterators(create func() *wire.Streams) *wire.Streams {
+	sched.lock()
+	defer sched.unlock()
 
-	if g.streams == nil {
-		g.streams = create()
+	if sched.streams == nil {
+		sched.streams = create()
 	}
 
-	return g.streams
+	return sched.streams
 }
 
-// hasOpenIterators reports whether any iterator is open. mu is held, and the gate has its busyState.
-func (g *gate) hasOpenIterators() bool { return g.streams != nil && g.streams.Open() > 0 }
+// hasOpenIterators reports whether any iterator is open. mu is held, and the scheduler has its busyState.
+func (sched *scheduler) hasOpenIterators() bool {
+	return sched.streams != nil && sched.streams.Open() > 0
+}
 
 // endIterators ends all iterators, after the last turn.
-func (g *gate) endIterators() {
-	g.lock()
-	streams := g.streams
-	g.streams = nil
-	g.unlock()
+func (sched *scheduler) endIterators() {
+	sched.lock()
+	streams := sched.streams
+	sched.streams = nil
+	sched.unlock()
 
 	if streams != nil {
 		streams.Close()
@@ -66,9 +68,9 @@ func (h *Host) EndStreamsWhere(matches func(principal string) bool) {
 // EndStreamsOf ends the iterators that a principal reads. Otherwise its client would resume them in its next session.
 func (h *Host) EndStreamsOf(principal string) {
 	for _, a := range h.table.all() {
-		a.gate.lock()
-		streams := a.gate.streams
-		a.gate.unlock()
+		a.scheduler.lock()
+		streams := a.scheduler.streams
+		a.scheduler.unlock()
 
 		if streams != nil {
 			streams.Revoke(principal)
@@ -105,7 +107,7 @@ func (a *activation) Aside(ctx context.Context, wait func() error) error {
 	if t == nil || t.activation != a {
 		return wait()
 	}
-	return a.afterWait(ctx, a.gate.withoutTurn(ctx, t, wait))
+	return a.afterWait(ctx, a.scheduler.withoutTurn(ctx, t, wait))
 }
 
 // Await implements wire.Waiter: the turn is yielded while wait runs, except in a hook.
@@ -118,14 +120,14 @@ func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{
 	stopwatchOf(t).pause()
 	defer stopwatchOf(t).restart()
 
-	leaving, done := a.gate.leaveSignal(t)
+	leaving, done := a.scheduler.leaveSignal(t)
 	defer done()
 
 	if t == nil {
 		wait(leaving)
 		return
 	}
-	_ = a.gate.withoutTurn(ctx, t, func() error {
+	_ = a.scheduler.withoutTurn(ctx, t, func() error {
 		wait(leaving)
 		return nil
 	})
@@ -136,7 +138,7 @@ func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{
 // and only until it has the reply.
 func (a *activation) Keep(ctx context.Context, onFenced func(reason error)) (release func()) {
 	t := turnOf(ctx)
-	a.gate.awaitRootTransaction(t)
+	a.scheduler.awaitRootTransaction(t)
 	t.flags.set(heldByIterator)
 	t.holdCount.Add(1)
 	t.cancellable().onFenced.Store(&onFenced)
@@ -153,16 +155,16 @@ func (a *activation) Keep(ctx context.Context, onFenced func(reason error)) (rel
 
 // joinsIterator reports whether a call that reads an iterator needs no turn: either the method is running in a turn that it has
 // kept, or the elements are already available.
-func (g *gate) joinsIterator(t *turn, r *request) bool {
+func (sched *scheduler) joinsIterator(t *turn, r *request) bool {
 	joiner, ok := r.runner.(interface{ Joins(*wire.Streams) bool })
 	if !ok || r.branch != nil {
 		return false
 	}
 
-	g.lock()
-	streams := g.streams
-	serves := g.phase == serving && g.impl != nil
-	g.unlock()
+	sched.lock()
+	streams := sched.streams
+	serves := sched.phase == serving && sched.impl != nil
+	sched.unlock()
 
 	if streams == nil || !serves || !joiner.Joins(streams) {
 		return false

@@ -7,7 +7,7 @@ import (
 )
 
 // Host.Survey scans the table for the silo's reports and metrics: how many grains are active, the longest queue, and the turns
-// that have run the longest. It locks one gate at a time.
+// that have run the longest. It locks one scheduler at a time.
 
 // Survey holds the statistics that a scan of all active grains collects.
 type Survey struct {
@@ -28,20 +28,20 @@ func (h *Host) Survey(maxTurns int) Survey {
 	s := Survey{Kinds: map[string]int{}}
 	h.table.each(func(a *activation) bool {
 		s.Kinds[a.id().Kind()]++
-		a.gate.mu.Lock()
-		defer a.gate.mu.Unlock()
+		a.scheduler.mu.Lock()
+		defer a.scheduler.mu.Unlock()
 
-		if a.gate.busyState == nil {
+		if a.scheduler.busyState == nil {
 			return true
 		}
 
-		s.Queue = max(s.Queue, a.gate.turnstile.Queued())
-		if len(a.gate.turns) == 0 || maxTurns <= 0 {
+		s.Queue = max(s.Queue, a.scheduler.turnstile.Queued())
+		if len(a.scheduler.turns) == 0 || maxTurns <= 0 {
 			return true
 		}
 
 		now := h.Now()
-		for _, t := range a.gate.turns {
+		for _, t := range a.scheduler.turns {
 			if name := t.method.Info().Name; t.startedAt != 0 && name != "" {
 				s.add(Turn{a.id().Kind(), a.id().Key(), name, t.startedAt.since(now)}, maxTurns)
 			}

@@ -60,7 +60,7 @@ func (s *timers) pendingDeactivationOf(a *activation) (_ pendingDeactivation, ok
 
 	pending := v.(pendingDeactivation)
 	now := a.host.now()
-	if !a.gate.isPresent() || a.gate.unusedFor(now) < now-pending.since {
+	if !a.scheduler.isPresent() || a.scheduler.unusedFor(now) < now-pending.since {
 		s.pendingDeactivations.CompareAndDelete(a, pending)
 		return pendingDeactivation{}, false
 	}
@@ -155,7 +155,7 @@ func (a *activation) Tick(ticking wire.Ticking) *wire.Timer {
 	t.mu.Unlock()
 
 	// The activation or the host may have ended its timers before this one was added.
-	if !a.gate.isPresent() || a.host.lifeCtx.Err() != nil {
+	if !a.scheduler.isPresent() || a.host.lifeCtx.Err() != nil {
 		t.stop()
 	}
 	return wire.NewTimer(t.stop)

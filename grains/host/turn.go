@@ -17,7 +17,7 @@ import (
 // activation.run creates a turn for each call, and passes it to the method as its context. So any operation that the method
 // performs with that context can find the turn (turnOf): to check that it may continue, to extend the chain of waiting turns, or
 // to open a transaction. The context ends when the turn ends or is fenced. Most methods never call Done, so the cancellable
-// context is created only on demand. The gate keeps the turn's state.
+// context is created only on demand. The scheduler keeps the turn's state.
 
 // turn is one call at one activation, from its admission to its return. It is the context that the method runs under, and the
 // Opener of the transactions that the method begins. Each call allocates one, so its size matters.
@@ -41,9 +41,9 @@ type turn struct {
 
 	repliedAt     time.Duration // when mayReply was called, by the lease clock; 0 if it was not
 	traits        trait
-	state         turnState   // guarded by the gate
-	outgoingCalls uint16      // the calls in progress for which the turn was yielded; guarded by the gate
-	startedAt     compactTime // 0 until the method begins; guarded by the gate
+	state         turnState   // guarded by the scheduler
+	outgoingCalls uint16      // the calls in progress for which the turn was yielded; guarded by the scheduler
+	startedAt     compactTime // 0 until the method begins; guarded by the scheduler
 }
 
 // turnFlags records what has happened in a turn. Any goroutine may read the flags.
@@ -59,9 +59,9 @@ const (
 	txnEnded                 // the single transaction has ended
 	exceedsTxn               // see checkSingleTxn
 	isWaiting                // its transaction has waited for serial execution or for its commit, and has kept the turn
-	expedited                // it has been moved to the front of the queue; see gate.awaitReacquired
+	expedited                // it has been moved to the front of the queue; see scheduler.awaitReacquired
 	inParallel               // its method waits in grains.Parallel, outside of transactions; see parallel.go
-	inTransaction            // a transaction has begun in it, and has not returned; see gate.beginTransaction
+	inTransaction            // a transaction has begun in it, and has not returned; see scheduler.beginTransaction
 	heldByIterator           // its method continues after its call is answered; see Keep
 	waitsConcurrently        // several goroutines have yielded it at the same time
 	sharesBranch             // it serves a local call in a transaction
@@ -322,7 +322,7 @@ func (t *turn) Open(b *link.Branch) {
 
 	var wounds []commit.Attempt
 	if t.mayYield() { // otherwise a wound would not make it yield its turn
-		wounds = a.gate.openTransaction(t.call, b)
+		wounds = a.scheduler.openTransaction(t.call, b)
 	}
 
 	if late {
@@ -330,13 +330,13 @@ func (t *turn) Open(b *link.Branch) {
 		a.host.attempts.register(b.Holder.Attempt, b.Coordinator)
 	}
 
-	a.gate.wound(wounds)
+	a.scheduler.wound(wounds)
 }
 
 // Close implements Opener.
 func (t *turn) Close(b *link.Branch) {
 	t.openBranch.CompareAndSwap(b, nil)
-	t.activation.gate.closeTransaction(t.call)
+	t.activation.scheduler.closeTransaction(t.call)
 }
 
 // Yield implements Opener.
@@ -353,7 +353,7 @@ func (t *turn) Yield(next commit.Holder) error {
 	if err := t.pinAgain(); err != nil {
 		return err
 	}
-	if !t.activation.gate.yield(t, next) {
+	if !t.activation.scheduler.yield(t, next) {
 		return noRetryError(t.activation.id())
 	}
 	if err := t.pinAgain(); err != nil {
@@ -370,9 +370,9 @@ func (t *turn) mayYield() bool { return !t.isHook() && !t.flags.has(keepsTurn) }
 // attempt.
 func (t *turn) retryWithTurn(ctx context.Context) error {
 	a := t.activation
-	a.gate.lock()
-	mayRetry := a.gate.mayRetry()
-	a.gate.unlock()
+	a.scheduler.lock()
+	mayRetry := a.scheduler.mayRetry()
+	a.scheduler.unlock()
 
 	if !mayRetry {
 		return noRetryError(a.id())
@@ -386,14 +386,14 @@ func (t *turn) pinAgain() error {
 	if !t.flags.has(yieldedEarly) {
 		return nil
 	}
-	if err := t.activation.gate.reacquireWithTimeout(t.Context, t); err != nil {
+	if err := t.activation.scheduler.reacquireWithTimeout(t.Context, t); err != nil {
 		return err
 	}
 
 	return t.activation.pin(t, t)
 }
 
-// noRetryError returns the error that ends a transaction which must not make another attempt: see gate.mayRetry.
+// noRetryError returns the error that ends a transaction which must not make another attempt: see scheduler.mayRetry.
 func noRetryError(grain wire.ID) error {
 	return fmt.Errorf("%s is being deactivated: call again: %w", grain, wire.ErrAborted)
 }

@@ -63,7 +63,7 @@ func (a *activation) endCall(t *turn) {
 	if !t.flags.has(heldByIterator) {
 		t.finish()
 		if t.holdCount.Load() > 0 {
-			a.gate.awaitRootTransaction(t)
+			a.scheduler.awaitRootTransaction(t)
 		}
 	}
 
@@ -72,36 +72,36 @@ func (a *activation) endCall(t *turn) {
 
 // awaitRootTransaction waits for an open transaction that may have the id of t's call, and keeps later transactions from taking
 // that id. The ledger may forget an id as soon as its call is answered.
-func (g *gate) awaitRootTransaction(t *turn) {
+func (sched *scheduler) awaitRootTransaction(t *turn) {
 	taken := t.flags.set(rootTaken)
 	if taken {
-		g.awaitTransaction(t)
+		sched.awaitTransaction(t)
 	}
 }
 
 // beginTransaction waits until no other transaction that t has begun is committing or waiting for its next attempt.
-func (g *gate) beginTransaction(t *turn) {
+func (sched *scheduler) beginTransaction(t *turn) {
 	for t.flags.set(inTransaction) {
-		g.awaitTransaction(t)
+		sched.awaitTransaction(t)
 	}
 }
 
 // endTransaction undoes beginTransaction and pin.
-func (g *gate) endTransaction(t *turn) {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) endTransaction(t *turn) {
+	sched.lock()
+	defer sched.unlock()
 
 	t.state &^= pinned
 	t.flags.clear(inTransaction | keepsTurn)
-	g.notifyChange()
+	sched.notifyChange()
 }
 
 // awaitTransaction waits until t is not between beginTransaction and endTransaction.
-func (g *gate) awaitTransaction(t *turn) {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) awaitTransaction(t *turn) {
+	sched.lock()
+	defer sched.unlock()
 
 	for t.flags.has(inTransaction) {
-		g.awaitChange()
+		sched.awaitChange()
 	}
 }

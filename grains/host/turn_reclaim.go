@@ -55,5 +55,5 @@ func (t *turn) reclaim() {
 	}
 
 	t.flags.set(reclaimsTurn)
-	t.activation.gate.reacquireYielded(t)
+	t.activation.scheduler.reacquireYielded(t)
 }

@@ -65,7 +65,7 @@ func (a *activation) checkSingleTxn(ctx context.Context, t *turn) {
 		a.host.Logger.Error(problem+". Other calls may have run during its turn", "kind", a.id().Kind(), "method", info.Name)
 	}
 
-	a.gate.reacquireYielded(t)
+	a.scheduler.reacquireYielded(t)
 }
 
 // Queue implements Opener. It calls wait, and returns with the turn held. next is zero before the transaction's first attempt.
@@ -84,9 +84,9 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 		return a.mayContinue(ctx)
 	}
 
-	a.gate.yieldEarly(t)
+	a.scheduler.yieldEarly(t)
 	wait()
-	if err := a.gate.reacquireWithTimeout(ctx, t); err != nil {
+	if err := a.scheduler.reacquireWithTimeout(ctx, t); err != nil {
 		return err
 	}
 	if err := a.pin(ctx, t); err != nil {
@@ -103,70 +103,70 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 // is a fault that tests inject.
 func (t *turn) Submitted(mayEnd bool) {
 	if mayEnd && t.isSingleTxn() && tuning.Get().EarlyTurn || mutations.Is(mutations.Turn) && !t.isHook() {
-		t.activation.gate.yieldEarly(t)
+		t.activation.scheduler.yieldEarly(t)
 	} else {
 		t.flags.set(isWaiting)
 	}
 }
 
 // yieldEarly yields a turn until the method needs it again, which it may never do.
-func (g *gate) yieldEarly(t *turn) {
+func (sched *scheduler) yieldEarly(t *turn) {
 	if t.flags.has(yieldedEarly) {
 		return
 	}
 
-	g.unpin(t)
-	if g.yieldForOneCall(t) {
+	sched.unpin(t)
+	if sched.yieldForOneCall(t) {
 		t.flags.set(yieldedEarly)
 	}
 }
 
 // reacquireYielded reacquires a turn that yieldEarly has yielded, and waits until it has it.
-func (g *gate) reacquireYielded(t *turn) {
+func (sched *scheduler) reacquireYielded(t *turn) {
 	if t.flags.clear(yieldedEarly) {
-		g.reacquire(t, commit.Holder{})
+		sched.reacquire(t, commit.Holder{})
 	}
 }
 
 // reacquireWithTimeout is reacquireYielded for a method that can return without its turn. It waits no longer than a new call would.
-func (g *gate) reacquireWithTimeout(ctx context.Context, t *turn) error {
+func (sched *scheduler) reacquireWithTimeout(ctx context.Context, t *turn) error {
 	if !t.flags.has(yieldedEarly) {
 		return nil
 	}
 
-	g.lock()
-	granted, w, wounds := g.arrive(t, commit.Holder{}, 0, false)
+	sched.lock()
+	granted, w, wounds := sched.arrive(t, commit.Holder{}, 0, false)
 	if !granted {
 		w.survivesEnd = true
 	}
 
-	g.unlockAndWound(wounds)
+	sched.unlockAndWound(wounds)
 	if !granted {
-		if err := g.await(ctx, t.call, w, maxWait); err != nil {
+		if err := sched.await(ctx, t.call, w, maxWait); err != nil {
 			return err
 		}
 	}
 
-	g.lock()
-	defer g.unlock()
+	sched.lock()
+	defer sched.unlock()
 
 	t.flags.clear(yieldedEarly)
 
 	// This undoes yieldForOneCall, as reacquire does.
 	t.outgoingCalls--
-	g.noteReacquired(t)
+	sched.noteReacquired(t)
 	return nil
 }
 
-// hasWaitingTurn reports whether a transaction keeps the turn while it waits for serial execution or for its commit. The gate is
+// hasWaitingTurn reports whether a transaction keeps the turn while it waits for serial execution or for its commit. The scheduler is
 // locked.
-func (g *gate) hasWaitingTurn() bool {
-	return slices.ContainsFunc(g.turns, func(t *turn) bool { return t.flags.has(isWaiting) && t.state&yieldedForCall == 0 })
+func (sched *scheduler) hasWaitingTurn() bool {
+	return slices.ContainsFunc(sched.turns, func(t *turn) bool { return t.flags.has(isWaiting) && t.state&yieldedForCall == 0 })
 }
 
-// countYieldedEarly counts the calls that are in progress and have yielded their turn early. The gate is locked.
-func (g *gate) countYieldedEarly() (n int) {
-	for _, t := range g.turns {
+// countYieldedEarly counts the calls that are in progress and have yielded their turn early. The scheduler is locked.
+func (sched *scheduler) countYieldedEarly() (n int) {
+	for _, t := range sched.turns {
 		if t.flags.has(isSingleTxn) && t.state&yieldedForCall != 0 {
 			n++
 		}
@@ -175,8 +175,8 @@ func (g *gate) countYieldedEarly() (n int) {
 	return n
 }
 
-// isFullCountingYielded is isFull, where the calls that have yielded their turn early count as waiting. The gate is locked.
-func (g *gate) isFullCountingYielded(limit int) bool {
-	remaining := limit - g.turnstile.Queued()
-	return len(g.turns) > max(remaining, 0) && g.countYieldedEarly() > max(remaining, 0) && !g.shared.faults.unbounded.On()
+// isFullCountingYielded is isFull, where the calls that have yielded their turn early count as waiting. The scheduler is locked.
+func (sched *scheduler) isFullCountingYielded(limit int) bool {
+	remaining := limit - sched.turnstile.Queued()
+	return len(sched.turns) > max(remaining, 0) && sched.countYieldedEarly() > max(remaining, 0) && !sched.shared.faults.unbounded.On()
 }

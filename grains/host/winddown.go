@@ -28,7 +28,7 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 	working := map[*activation]view.Place{}
 	for _, a := range h.table.all() {
 		i, ok := index.Find(a.id().Kind(), int(a.slot))
-		if ok && !a.isWorker() && a.gate.markLongWork() {
+		if ok && !a.isWorker() && a.scheduler.markLongWork() {
 			working[a] = rows[i].Place
 		}
 	}
@@ -39,7 +39,7 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 		busySlots := map[view.Place]bool{}
 		addQueued(busySlots)
 		for a, place := range working {
-			if len(a.gate.turnsWhere((*turn).keepsSlotOpen)) == 0 {
+			if len(a.scheduler.turnsWhere((*turn).keepsSlotOpen)) == 0 {
 				delete(working, a)
 				continue
 			}
@@ -52,22 +52,22 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 
 // markLongWork marks the turns with long-running work, and tells them that the grain is about to move. It reports whether there are
 // any.
-func (g *gate) markLongWork() bool {
-	g.lock()
-	if g.startup != nil { // the seal cancels the startup, and its first call is refused if that is background work
-		g.unlock()
+func (sched *scheduler) markLongWork() bool {
+	sched.lock()
+	if sched.startup != nil { // the seal cancels the startup, and its first call is refused if that is background work
+		sched.unlock()
 		return false
 	}
 
 	var found bool
 	var streams *wire.Streams
-	for _, t := range g.turns {
+	for _, t := range sched.turns {
 		switch {
 		case t.isBackgroundOrTimer():
-			g.endSignals().notify(t)
+			sched.endSignals().notify(t)
 		case t.isIterator() && t.state&yieldedForCall == 0: // an iterator that waits in grains.Receive ends with the seal
-			g.endSignals().refusesIterators = true
-			streams = g.streams
+			sched.endSignals().refusesIterators = true
+			streams = sched.streams
 		default:
 			continue
 		}
@@ -75,7 +75,7 @@ func (g *gate) markLongWork() bool {
 		t.flags.set(awaitedByWindDown)
 		found = true
 	}
-	g.unlock()
+	sched.unlock()
 
 	if streams != nil {
 		streams.Leave()
@@ -96,7 +96,7 @@ func (t *turn) isBackgroundOrTimer() bool {
 // isIterator reports whether a turn runs the method of an iterator.
 func (t *turn) isIterator() bool { return t.method != nil && t.method.Info().Traits.Stream }
 
-// keepsSlotOpen reports whether the seal still waits for a turn. The gate is locked.
+// keepsSlotOpen reports whether the seal still waits for a turn. The scheduler is locked.
 func (t *turn) keepsSlotOpen() bool {
 	return t.flags.has(awaitedByWindDown) && !(t.isIterator() && t.state&yieldedForCall != 0)
 }
@@ -105,22 +105,22 @@ func (t *turn) keepsSlotOpen() bool {
 // own time limit.
 func (t *turn) isOverdue() bool { return t.flags.has(awaitedByWindDown) || t.traits&inBackground != 0 }
 
-// turnsWhere returns the turns that are in progress and match. It calls match with the gate locked.
-func (g *gate) turnsWhere(match func(*turn) bool) []*turn {
-	g.lock()
-	defer g.unlock()
+// turnsWhere returns the turns that are in progress and match. It calls match with the scheduler locked.
+func (sched *scheduler) turnsWhere(match func(*turn) bool) []*turn {
+	sched.lock()
+	defer sched.unlock()
 
-	return slices.DeleteFunc(slices.Clone(g.turns), func(t *turn) bool { return !match(t) })
+	return slices.DeleteFunc(slices.Clone(sched.turns), func(t *turn) bool { return !match(t) })
 }
 
 // leaveSignal returns a channel that is closed when a turn should stop waiting, because its grain leaves. t may be nil. The
 // caller calls done after its wait.
-func (g *gate) leaveSignal(t *turn) (leaving <-chan struct{}, done func()) {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) leaveSignal(t *turn) (leaving <-chan struct{}, done func()) {
+	sched.lock()
+	defer sched.unlock()
 
-	signals := g.endSignals()
-	if t == nil || g.phase != serving || !t.isBackgroundOrTimer() {
+	signals := sched.endSignals()
+	if t == nil || sched.phase != serving || !t.isBackgroundOrTimer() {
 		return signals.refusing, func() {}
 	}
 
@@ -136,13 +136,13 @@ func (g *gate) leaveSignal(t *turn) (leaving <-chan struct{}, done func()) {
 	signals.waits[signal] = t
 
 	return signal, func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
+		sched.mu.Lock()
+		defer sched.mu.Unlock()
 		delete(signals.waits, signal)
 	}
 }
 
-// notify closes the channels that leaveSignal has returned for a turn, or for all turns if t is nil. The gate is locked.
+// notify closes the channels that leaveSignal has returned for a turn, or for all turns if t is nil. The scheduler is locked.
 func (s *endSignals) notify(t *turn) {
 	for signal, waiting := range s.waits {
 		if t == nil || waiting == t {
@@ -161,10 +161,10 @@ func (a *activation) refuseLongWork(r *request) error {
 		return a.host.Standing().BeginBackground(a.grant())
 	}
 
-	a.gate.mu.Lock()
-	defer a.gate.mu.Unlock()
+	a.scheduler.mu.Lock()
+	defer a.scheduler.mu.Unlock()
 
-	if a.gate.signals != nil && a.gate.signals.refusesIterators {
+	if a.scheduler.signals != nil && a.scheduler.signals.refusesIterators {
 		return errEnded
 	}
 
@@ -174,8 +174,8 @@ func (a *activation) refuseLongWork(r *request) error {
 var errGraceOver = errors.New("its slot moves to another silo, and the grace period of its work is over")
 
 // fenceMatching fences the turns that match, and reports whether there were any. The grain's other turns continue.
-func (g *gate) fenceMatching(match func(*turn) bool) bool {
-	turns := g.turnsWhere(match)
+func (sched *scheduler) fenceMatching(match func(*turn) bool) bool {
+	turns := sched.turnsWhere(match)
 	for _, t := range turns {
 		_ = t.fence(errGraceOver)
 	}

@@ -89,7 +89,7 @@ func (h *Host) FinishTransactions(rows []view.Row) (busy func() map[view.Place]b
 	return func() map[view.Place]bool {
 		busySlots := map[view.Place]bool{}
 		for a, place := range working {
-			if len(a.gate.turnsWhere(mayOwnTransaction)) == 0 {
+			if len(a.scheduler.turnsWhere(mayOwnTransaction)) == 0 {
 				delete(working, a)
 				continue
 			}

@@ -81,7 +81,7 @@ func (h *Host) acquireWorker(ctx context.Context, target wire.ID, kind *wire.Gra
 	s.mu.Lock()
 	pool := s.pool(target)
 
-	// isAwaitedBy locks gates, which must not happen under the shard's lock. The pool may have been replaced afterwards.
+	// isAwaitedBy locks schedulers, which must not happen under the shard's lock. The pool may have been replaced afterwards.
 	if len(pool.busy) >= kind.Workers && r.isReentering(target) {
 		busy := slices.Clone(pool.busy)
 		s.mu.Unlock()
@@ -201,7 +201,7 @@ func (h *Host) assignWorker(s *shard, pool *workerPool, id wire.ID, kind *wire.G
 func (h *Host) releaseWorkerAfter(a *activation, err error) {
 	var started <-chan struct{}
 	if err != nil {
-		started = a.gate.startupDone()
+		started = a.scheduler.startupDone()
 	}
 	if started == nil {
 		h.releaseWorker(a)
@@ -226,7 +226,7 @@ func (h *Host) failWorkerQueue(failure *activationFailure) {
 	}
 	s.mu.Unlock()
 
-	if slices.ContainsFunc(activations, func(a *activation) bool { return a.gate.isActivated() }) {
+	if slices.ContainsFunc(activations, func(a *activation) bool { return a.scheduler.isActivated() }) {
 		return
 	}
 
@@ -283,7 +283,7 @@ func (r *request) isReentering(target wire.ID) bool {
 func (r *request) isAwaitedBy(activations []*activation) bool {
 	for call := range r.waitingCalls(activations[0].id()) {
 		for _, a := range activations {
-			if a.gate.hasTurn(call) {
+			if a.scheduler.hasTurn(call) {
 				return true
 			}
 		}

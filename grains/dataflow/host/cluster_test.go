@@ -80,7 +80,7 @@ func kinds(more ...wire.Kind) map[string]wire.Kind {
 }
 
 var quick = timing{
-	coalesce: time.Millisecond, tick: 5 * time.Millisecond, heartbeat: 20 * time.Millisecond, silence: 150 * time.Millisecond,
+	coalesce: time.Millisecond, tick: 5 * time.Millisecond, heartbeat: 20 * time.Millisecond, inactivityTimeout: 150 * time.Millisecond,
 	expire: 400 * time.Millisecond, request: 2 * time.Second, backoff: 50 * time.Millisecond, run: 10 * time.Second,
 }
 

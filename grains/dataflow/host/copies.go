@@ -12,7 +12,7 @@ import (
 // cluster and creates a new Host, so that its readers are not interrupted.
 type Copies struct {
 	stopped <-chan struct{}
-	feeder  atomic.Pointer[Follower] // the Follower whose links keep the copies up to date
+	feeder  atomic.Pointer[Follower] // the Follower whose subscriptions keep the copies up to date
 
 	mu  sync.Mutex
 	all map[string]*outputCopy // by the name of the graph's node
@@ -23,7 +23,7 @@ func NewCopies(stopped <-chan struct{}) *Copies {
 	return &Copies{stopped: stopped, all: map[string]*outputCopy{}}
 }
 
-// adoptCopies makes f the Follower that keeps all copies up to date, and opens a link for each existing copy.
+// adoptCopies makes f the Follower that keeps all copies up to date, and opens a subscription for each existing copy.
 func (f *Follower) adoptCopies() {
 	f.copies.mu.Lock()
 	defer f.copies.mu.Unlock()

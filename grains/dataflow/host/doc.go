@@ -22,8 +22,8 @@
 //     that a silo follows for one purpose.
 //   - A batch is a list of encoded elements with weights, which are positive for added elements and negative for removed ones.
 //   - A frontier records which updates of each source an output contains.
-//   - A link is the subscriber's end of one subscription to an instance. It feeds a sink: an input (port) of another instance, or
-//     a copy of the output for readers.
+//   - A subscription (Link in exported names) receives the output of one instance. It feeds a sink: an input (port) of another
+//     instance, or a copy of the output for readers.
 //   - The primary instance of a node is the one that the whole cluster uses. A local instance computes the same output from one
 //     silo's own replicas.
 //   - A substitute is a primary instance that does not run on the owner of its slot, because the owner's build lacks its code.
@@ -59,10 +59,10 @@
 //
 // # Subscriptions
 //
-// A link requests a snapshot, and then receives each later change as notifications (link.go, publish.go). Notifications may be
-// lost, so each one carries the sequence numbers before and after its change. The link applies a change only if its own sequence
-// number equals the first of the two (receive.go). It drops duplicates, and resubscribes if it detects a gap. Heartbeats reveal
-// the loss of the last message.
+// A subscription requests a snapshot, and then receives each later change as notifications (subscription.go, publish.go).
+// Notifications may be lost, so each one carries the sequence numbers before and after its change. The subscription applies a
+// change only if its own sequence number equals the first of the two (receive.go). It drops duplicates, and resubscribes if it
+// detects a gap. Heartbeats reveal the loss of the last message.
 //
 // The sender has no per-subscriber buffers. It keeps a bounded list of recent changes, from which it serves subscribers that have
 // missed some. A subscriber that has fallen further behind fetches a snapshot page by page.
@@ -122,13 +122,13 @@
 //
 // The periods in timing (messenger.go) are:
 //
-//	tick        100 ms     interval between two passes of Host.tick
-//	heartbeat   500 ms     interval between heartbeats
-//	silence     2 s        time without a message after which a link resubscribes
-//	backoff     2 s        maximum delay after failures
-//	request     10 s       timeout of a request
-//	expire      10 s       time after which silent subscribers are dropped, and idle instances stop
-//	run         1 minute   timeout of one run of a process
+//	tick               100 ms     interval between two passes of Host.tick
+//	heartbeat          500 ms     interval between heartbeats
+//	inactivityTimeout  2 s        time without a message after which a subscription resubscribes
+//	backoff            2 s        maximum delay after failures
+//	request            10 s       timeout of a request
+//	expire             10 s       time after which silent subscribers are dropped, and idle instances stop
+//	run                1 minute   timeout of one run of a process
 //
 // # Design decisions
 //
@@ -142,7 +142,7 @@
 //
 // # Locks
 //
-// Locks are taken in this order: link.mu or Copies.mu; then operatorInstance.mu or outputCopy.switching; then outputCopy.mu.
+// Locks are taken in this order: subscription.mu or Copies.mu; then operatorInstance.mu or outputCopy.switching; then outputCopy.mu.
 // Host.mu, scheduler.mu and the locks of queues are held only to access their own maps. Transport.NotifyAt is called under
 // operatorInstance.mu, so that messages leave in order. It must not call back.
 package host

@@ -284,7 +284,7 @@ func TestIngressWaitsForItsCopies(t *testing.T) {
 		Self: n.id, Incarnation: 2, Views: w.views, Standing: w.standing(view.Run{ID: n.id, Incarnation: 2}),
 		Now: func() time.Duration { return 0 }, Kinds: w.kinds, Variables: late, Engine: &testEngine{n},
 		Transport: &network{w, "elsewhere"}, Logger: quiet(), timing: timing{
-			coalesce: quick.coalesce, tick: quick.tick, heartbeat: quick.heartbeat, silence: quick.run, expire: quick.run,
+			coalesce: quick.coalesce, tick: quick.tick, heartbeat: quick.heartbeat, inactivityTimeout: quick.run, expire: quick.run,
 			request: quick.request, backoff: quick.backoff, run: quick.run,
 		},
 	})

@@ -31,7 +31,7 @@ func TestClientFallsBackToASiloThatItReaches(t *testing.T) {
 			m["alice"][wine] = true
 			require.NoError(t, favorites.At(w.at(0).place(), "alice").Add(t.Context(), wine))
 			m.check(t, client)
-			time.Sleep(2 * quick.silence)
+			time.Sleep(2 * quick.inactivityTimeout)
 			require.Equal(t, cut, isLocal(t, client.place(), "likes"))
 		}
 	})

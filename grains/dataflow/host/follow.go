@@ -17,8 +17,8 @@ import (
 )
 
 // This file implements the reading side of dataflow, which silos and clients share. A reader calls Follower.Follow. The first
-// call for a node creates an outputCopy, and opens a link that feeds it. The Follower owns all links of its silo or client,
-// including those of operators' inputs, and routes each notification to its link. A Host embeds a Follower.
+// call for a node creates an outputCopy, and opens a subscription that feeds it. The Follower owns all subscriptions of its silo or
+// client, including those of operators' inputs, and routes each notification to its subscription. A Host embeds a Follower.
 
 // FollowerConfig configures the Follower of a client.
 type FollowerConfig struct {
@@ -53,11 +53,11 @@ type Follower struct {
 	tasks          backoff.Tasks
 	unsubscribe    func() // cancels the subscription to the membership
 
-	mu         sync.Mutex
-	stopped    bool
-	links      map[uint64]*link
-	lastLinkID uint64
-	onChange   func(node string) // called after each change of a copy
+	mu                 sync.Mutex
+	stopped            bool
+	subscriptions      map[uint64]*subscription
+	lastSubscriptionID uint64
+	onChange           func(node string) // called after each change of a copy
 }
 
 // faultSwitches turn safety checks off, for the tests that prove that the checks are needed.
@@ -83,7 +83,7 @@ func NewFollower(c FollowerConfig) *Follower {
 func newFollower(p *messenger, kinds map[string]wire.Kind, graph *flow.Graph, t timing, limit int, log *slog.Logger) *Follower {
 	f := &Follower{
 		kinds: kinds, graph: graph, messenger: p, timing: t, limit: limit, log: log, sender: rand.Uint64(),
-		links: map[uint64]*link{}, plan: planOf(graph, kinds), onChange: func(string) {}, hasLease: func() bool { return true },
+		subscriptions: map[uint64]*subscription{}, plan: planOf(graph, kinds), onChange: func(string) {}, hasLease: func() bool { return true },
 	}
 
 	f.builds = buildsOf(graph, kinds)
@@ -93,8 +93,8 @@ func newFollower(p *messenger, kinds map[string]wire.Kind, graph *flow.Graph, t 
 
 	f.unsubscribe = p.views.Subscribe(func(*view.Table) {
 		p.buildRefusals.prune(p.views.Current())
-		for _, l := range f.openLinks() {
-			l.resubscribeIfMoved()
+		for _, sub := range f.openSubscriptions() {
+			sub.resubscribeIfMoved()
 		}
 	})
 
@@ -137,21 +137,21 @@ func buildsOf(graph *flow.Graph, kinds map[string]wire.Kind) map[string]wire.Bui
 	return builds
 }
 
-// openLinks returns all open links.
-func (f *Follower) openLinks() []*link {
+// openSubscriptions returns all open subscriptions.
+func (f *Follower) openSubscriptions() []*subscription {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	links := make([]*link, 0, len(f.links))
-	for _, l := range f.links {
-		links = append(links, l)
+	subscriptions := make([]*subscription, 0, len(f.subscriptions))
+	for _, sub := range f.subscriptions {
+		subscriptions = append(subscriptions, sub)
 	}
 
-	return links
+	return subscriptions
 }
 
-// open starts a link from the target to the sink s, which runs until ctx ends. It returns nil if the Follower has stopped.
-func (f *Follower) open(ctx context.Context, t target, s sink) *link {
+// open starts a subscription from the target to the sink s, which runs until ctx ends. It returns nil if the Follower has stopped.
+func (f *Follower) open(ctx context.Context, t target, s sink) *subscription {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -159,29 +159,29 @@ func (f *Follower) open(ctx context.Context, t target, s sink) *link {
 		return nil
 	}
 
-	f.lastLinkID++
-	l := &link{
-		node: t.name, build: t.build, id: f.lastLinkID, sender: f.sender, messenger: f.messenger, sink: s, timing: f.timing, log: f.log,
+	f.lastSubscriptionID++
+	sub := &subscription{
+		node: t.name, build: t.build, id: f.lastSubscriptionID, sender: f.sender, messenger: f.messenger, sink: s, timing: f.timing, log: f.log,
 		wakeup: make(chan struct{}, 1),
 	}
 
-	l.upToDateAt.Store(f.messenger.now().UnixNano())
+	sub.upToDateAt.Store(f.messenger.now().UnixNano())
 	if port, ok := s.(portSink); ok {
-		l.mailbox = port.instance.mailbox
+		sub.mailbox = port.instance.mailbox
 	}
-	if f.plan.fullyReplicated[parseInstanceID(t.name).node] && !l.followsOtherBuild() {
-		f.tasks.Go(func() { l.probe(ctx) })
+	if f.plan.fullyReplicated[parseInstanceID(t.name).node] && !sub.followsOtherBuild() {
+		f.tasks.Go(func() { sub.probe(ctx) })
 	}
 
-	f.links[l.id] = l
+	f.subscriptions[sub.id] = sub
 	f.tasks.Go(func() {
-		l.run(ctx)
+		sub.run(ctx)
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		delete(f.links, l.id)
+		delete(f.subscriptions, sub.id)
 	})
 
-	return l
+	return sub
 }
 
 // Follow returns the copy of the node's output, which is created at the first call and kept up to date from then on. ctx limits
@@ -241,7 +241,7 @@ func (f *Follower) await(ctx context.Context, c *outputCopy) (wire.Followed, err
 // dropDenied discards the copy of an output that this silo or client has no permission to follow, and returns the reason. The
 // next Follow asks again, and may be allowed.
 func (f *Follower) dropDenied(c *outputCopy) error {
-	c.closeLink()
+	c.closeSubscription()
 	f.copies.mu.Lock()
 	defer f.copies.mu.Unlock()
 
@@ -272,29 +272,30 @@ func (f *Follower) ServeNotify(from string, payload []byte) {
 		return
 	}
 
-	f.routeToLink(m)
+	f.routeToSubscription(m)
 }
 
-// routeToLink passes a notification from an instance to the link that it is addressed to, through the link's mailbox.
-func (f *Follower) routeToLink(m *message) {
+// routeToSubscription passes a notification from an instance to the subscription that it is addressed to, through the
+// subscription's mailbox.
+func (f *Follower) routeToSubscription(m *message) {
 	f.mu.Lock()
-	l := f.links[m.Subscription]
+	sub := f.subscriptions[m.Subscription]
 	f.mu.Unlock()
 
-	if l != nil && parseInstanceID(l.node).node == parseInstanceID(m.Node).node && (m.Type == notifyChange || m.Type == notifyUnknown) {
+	if sub != nil && parseInstanceID(sub.node).node == parseInstanceID(m.Node).node && (m.Type == notifyChange || m.Type == notifyUnknown) {
 		if m.Type == notifyChange {
-			l.reachability.recordMessage(m, f.messenger.now())
+			sub.reachability.recordMessage(m, f.messenger.now())
 		}
 
 		arrived := time.Now()
-		l.mailbox.put(m, func() {
-			l.handleNotification(m)
-			l.counts.countApplied(m, arrived)
+		sub.mailbox.put(m, func() {
+			sub.handleNotification(m)
+			sub.counts.countApplied(m, arrived)
 		})
 	}
 }
 
-// Stop closes all links, and waits for their goroutines to end.
+// Stop closes all subscriptions, and waits for their goroutines to end.
 func (f *Follower) Stop() {
 	f.mu.Lock()
 	f.stopped = true

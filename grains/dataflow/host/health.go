@@ -46,9 +46,9 @@ func (h *Host) Examine(f *wire.Findings) {
 		}
 	}
 
-	for _, l := range h.openLinks() {
-		l.failing.Report(f, wire.Trouble{
-			Area: wire.AreaView, Name: parseInstanceID(l.node).node, What: "this silo cannot follow it, so its readers wait or see an old state",
+	for _, sub := range h.openSubscriptions() {
+		sub.failing.Report(f, wire.Trouble{
+			Area: wire.AreaView, Name: parseInstanceID(sub.node).node, What: "this silo cannot follow it, so its readers wait or see an old state",
 			Next: "Check with siloctl flow where it runs, and whether that silo is reachable and has the same build",
 		})
 	}
@@ -184,11 +184,11 @@ func (u *unreadableKeys) report(f *wire.Findings, source string) {
 
 // recordSyncResult records the result of an attempt to subscribe. An operator's own failure does not count, because the
 // operator's silo reports it.
-func (l *link) recordSyncResult(err error) {
+func (sub *subscription) recordSyncResult(err error) {
 	if errors.As(err, new(*wire.OperatorError)) {
 		err = nil
 	}
-	l.failing.Note(err)
+	sub.failing.Note(err)
 }
 
 func (s *scheduler) examine(f *wire.Findings) {

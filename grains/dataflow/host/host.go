@@ -19,14 +19,14 @@ import (
 )
 
 // This file contains the Host: its configuration, its table of operator instances, and the handlers of requests and
-// notifications. A request to subscribe or to query starts the instance that it addresses (Host.answer). An instance opens links
-// to its inputs, whose requests start the instances upstream. One goroutine (Host.tick) sends heartbeats and stops idle
-// instances, and a membership change stops the instances that have moved.
+// notifications. A request to subscribe or to query starts the instance that it addresses (Host.answer). An instance opens
+// subscriptions to its inputs, whose requests start the instances upstream. One goroutine (Host.tick) sends heartbeats and stops
+// idle instances, and a membership change stops the instances that have moved.
 //
-// An instance is one source or operator of the graph as it runs on one silo, and a link is a subscription to an instance. The role
-// of a request specifies why it was sent to this silo (placement.go): the silo owns the instance's slot (asOwner), or it runs the
-// instance in place of the owner (asSubstitute), because the owner's build lacks the code or the instance is a local fallback
-// (fallback.go). doc.go defines the other terms.
+// An instance is one source or operator of the graph as it runs on one silo. The role of a request specifies why it was sent to
+// this silo (placement.go): the silo owns the instance's slot (asOwner), or it runs the instance in place of the owner
+// (asSubstitute), because the owner's build lacks the code or the instance is a local fallback (fallback.go). doc.go defines the
+// other terms.
 
 // Variables gives access to a silo's replicas of variables. Its methods may be called from any goroutine.
 type Variables interface {
@@ -428,7 +428,7 @@ func (h *Host) startInstance(s *operatorInstance) (_ *operatorInstance, err erro
 	return s, nil
 }
 
-// startOperator links an instance to its inputs.
+// startOperator subscribes an instance to its inputs.
 func (s *operatorInstance) startOperator(ctx context.Context) (err error) {
 	h := s.host
 	newOperator := s.host.graph.New
@@ -445,11 +445,11 @@ func (s *operatorInstance) startOperator(ctx context.Context) (err error) {
 	defer s.mu.Unlock()
 
 	for input, upstream := range s.inputs {
-		l := h.open(ctx, upstream, portSink{s, len(s.ports)})
-		if l == nil {
+		sub := h.open(ctx, upstream, portSink{s, len(s.ports)})
+		if sub == nil {
 			return ErrStopped
 		}
-		s.ports = append(s.ports, port{input: input, link: l})
+		s.ports = append(s.ports, port{input: input, subscription: sub})
 	}
 
 	return nil
@@ -556,8 +556,8 @@ func (h *Host) ServeClientNotify(from string, payload []byte) {
 	h.routeNotification(from, payload, false)
 }
 
-// routeNotification passes a subscriber's notification to its instance, and an instance's notification to its link. fromSilo is
-// true if the sender is a silo.
+// routeNotification passes a subscriber's notification to its instance, and an instance's notification to its subscription.
+// fromSilo is true if the sender is a silo.
 func (h *Host) routeNotification(from string, payload []byte, fromSilo bool) {
 	m, err := decodeMessage(payload)
 	if err != nil {
@@ -586,7 +586,7 @@ func (h *Host) routeNotification(from string, payload []byte, fromSilo bool) {
 		})
 	default:
 		if fromSilo {
-			h.routeToLink(m)
+			h.routeToSubscription(m)
 		}
 	}
 }

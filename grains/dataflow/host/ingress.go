@@ -184,8 +184,8 @@ const busyThreshold = 16
 //
 //  1. It subscribes to changes, lists the keys of the cluster, and joins the local states. It subscribes first, so that it misses
 //     nothing. Joining a change twice is harmless.
-//  2. It joins changes until each listed key has arrived, or until none has arrived for timing.silence. missing holds the keys
-//     that have not arrived.
+//  2. It joins changes until each listed key has arrived, or until none has arrived for timing.inactivityTimeout. missing holds the
+//     keys that have not arrived.
 //  3. It fetches the rest from the other silos (fetched), and publishes its first output (published).
 //  4. From then on it publishes the queued changes.
 //
@@ -205,8 +205,8 @@ func (s *operatorInstance) runIngress(ctx context.Context, dataOrigin origin) er
 		return nil
 	}
 
-	silenceTimer := time.NewTimer(s.host.timing.silence)
-	defer silenceTimer.Stop()
+	inactivityTimer := time.NewTimer(s.host.timing.inactivityTimeout)
+	defer inactivityTimer.Stop()
 
 	var number uint64
 	published := false // the first output has no subscriber, and needs no batch
@@ -275,7 +275,7 @@ func (s *operatorInstance) runIngress(ctx context.Context, dataOrigin origin) er
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-silenceTimer.C:
+		case <-inactivityTimer.C:
 			complete = complete && len(missing) == 0
 			clear(missing) // the output starts with the data that has arrived
 		case <-completed:
@@ -300,7 +300,7 @@ func (s *operatorInstance) runIngress(ctx context.Context, dataOrigin origin) er
 			backoff.Sleep(ctx, s.host.timing.coalesce)
 		}
 		if len(missing) < missingBefore { // the copies are still arriving
-			silenceTimer.Reset(s.host.timing.silence)
+			inactivityTimer.Reset(s.host.timing.inactivityTimeout)
 		}
 	}
 
@@ -366,7 +366,7 @@ func (r variableOrigin) all(_ context.Context, _ *changeQueue, join func(string,
 func (r variableOrigin) expectedKeys(ctx context.Context) (missing map[string]struct{}, complete bool) {
 	timeout := r.host.timing.request
 	if r.instanceID.local { // some silos will not answer
-		timeout = r.host.timing.silence / 4
+		timeout = r.host.timing.inactivityTimeout / 4
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)

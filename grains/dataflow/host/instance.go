@@ -15,10 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An operatorInstance runs one node of the graph. An operator's instance has a port, with a link, for each input. A link calls
-// change or replace, which applies the operator under mu and passes the result to the publisher. The operator can only replace
-// all of its inputs together. So when one input delivers a snapshot, its port keeps the snapshot as pending, and the other links
-// fetch snapshots too. A source's instance has no ports: ingress.go feeds it. Host starts and stops instances.
+// An operatorInstance runs one node of the graph. An operator's instance has a port, with a subscription, for each input. A
+// subscription calls change or replace, which applies the operator under mu and passes the result to the publisher. The operator
+// can only replace all of its inputs together. So when one input delivers a snapshot, its port keeps the snapshot as pending, and
+// the other subscriptions fetch snapshots too. A source's instance has no ports: ingress.go feeds it. Host starts and stops
+// instances.
 
 // operatorInstance is one node of the graph, a source or an operator, as it runs on this silo.
 type operatorInstance struct {
@@ -63,11 +64,11 @@ type operatorInstance struct {
 
 // port is an input of an operator, or one part of an input that is split.
 type port struct {
-	input    int // index of the operator's input
-	link     *link
-	frontier frontiers
-	pending  *pendingSnapshot
-	failure  *wire.OperatorError // the failure of an operator upstream of this input
+	input        int // index of the operator's input
+	subscription *subscription
+	frontier     frontiers
+	pending      *pendingSnapshot
+	failure      *wire.OperatorError // the failure of an operator upstream of this input
 }
 
 // pendingSnapshot is a snapshot of one input, with the changes that have arrived since. It waits until all other inputs have a
@@ -82,10 +83,10 @@ type pendingSnapshot struct {
 // maxPendingBytes limits the changes that are kept on top of a snapshot while it waits for the snapshots of other inputs.
 const maxPendingBytes = 64 << 20
 
-// errPendingOverflow means that maxPendingBytes was exceeded. The link then fetches the snapshot again.
+// errPendingOverflow means that maxPendingBytes was exceeded. The subscription then fetches the snapshot again.
 var errPendingOverflow = errors.New("too many changes came while the other inputs' snapshots were awaited")
 
-// portSink is one port of an instance, in its role as the sink of that port's link.
+// portSink is one port of an instance, in its role as the sink of that port's subscription.
 type portSink struct {
 	instance *operatorInstance
 	port     int
@@ -175,7 +176,7 @@ func (s *operatorInstance) replace(n int, batches [][]byte, f frontiers, restart
 	inputs := make([][][]byte, s.op.Ports())
 	for _, p := range s.ports {
 		if p.pending == nil {
-			p.link.wake()
+			p.subscription.wake()
 		} else {
 			inputs[p.input] = append(inputs[p.input], p.pending.batches...)
 			restarted = restarted || p.pending.restarted

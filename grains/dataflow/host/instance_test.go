@@ -18,7 +18,7 @@ func batchOf(items ...flow.Weighted[string]) []byte {
 	return flow.AppendBatch(nil, items, follow.Opaque)
 }
 
-// twoInputs is an instance of the union of names and extra, without links.
+// twoInputs is an instance of the union of names and extra, without subscriptions.
 func twoInputs(t *testing.T) *operatorInstance {
 	graph, err := compile(kinds())
 	require.NoError(t, err)
@@ -39,7 +39,7 @@ func twoInputs(t *testing.T) *operatorInstance {
 	}
 
 	for range 2 {
-		s.ports = append(s.ports, port{input: len(s.ports), link: &link{wakeup: make(chan struct{}, 1)}})
+		s.ports = append(s.ports, port{input: len(s.ports), subscription: &subscription{wakeup: make(chan struct{}, 1)}})
 	}
 
 	return s
@@ -103,7 +103,7 @@ func TestMovesAreNoticedAtOnce(t *testing.T) {
 	t.Parallel()
 
 	w := newWorld(t, 0, 1)
-	w.times.silence = time.Hour
+	w.times.inactivityTimeout = time.Hour
 	w.times.request = time.Hour
 
 	for _, addr := range []string{"a", "b"} {

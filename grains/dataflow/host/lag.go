@@ -17,17 +17,17 @@ func (h *Host) Operators() map[string]int {
 	return counts
 }
 
-// Lags returns, for each output that is followed here, how long ago its slowest link was last known to be up to date. In a
+// Lags returns, for each output that is followed here, how long ago its slowest subscription was last known to be up to date. In a
 // healthy cluster, this is the time since the last heartbeat: half a second at most.
 func (f *Follower) Lags() map[string]time.Duration {
 	lags := map[string]time.Duration{}
 	now := f.messenger.now().UnixNano()
-	for _, l := range f.openLinks() { // the links' locks are not taken, because they are held while an operator is busy
-		if l.followsOtherBuild() {
+	for _, sub := range f.openSubscriptions() { // the subscriptions' locks are not taken, because they are held while an operator is busy
+		if sub.followsOtherBuild() {
 			continue
 		}
-		node := parseInstanceID(l.node).node
-		lags[node] = max(lags[node], time.Duration(now-l.upToDateAt.Load()))
+		node := parseInstanceID(sub.node).node
+		lags[node] = max(lags[node], time.Duration(now-sub.upToDateAt.Load()))
 	}
 
 	return lags

@@ -21,12 +21,12 @@ func TestLags(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := &messenger{views: &view.Holder{}}
-		l := &link{messenger: p, node: "likes", sink: willing{}, wakeup: make(chan struct{}, 1), log: slog.New(slog.DiscardHandler)}
-		l.rx.markSynced(7, 5, nil)
-		f := &Follower{messenger: p, links: map[uint64]*link{1: l}}
+		sub := &subscription{messenger: p, node: "likes", sink: willing{}, wakeup: make(chan struct{}, 1), log: slog.New(slog.DiscardHandler)}
+		sub.rx.markSynced(7, 5, nil)
+		f := &Follower{messenger: p, subscriptions: map[uint64]*subscription{1: sub}}
 		tell := func(from, to uint64) {
 			time.Sleep(400 * time.Millisecond)
-			l.handleNotification(&message{Type: notifyChange, Incarnation: 7, From: from, To: to, Last: true})
+			sub.handleNotification(&message{Type: notifyChange, Incarnation: 7, From: from, To: to, Last: true})
 		}
 
 		for range 10 {

@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file defines the protocol between links and operator instances. One struct serves all message types. A request… comes
+// This file defines the protocol between subscriptions and operator instances. One struct serves all message types. A request… comes
 // from a subscriber or a query, and gets an answer…. A notify… is a notification, which may be lost. The encoding is generated
 // from the pb tags.
 

@@ -25,25 +25,25 @@ type Transport interface {
 
 // timing holds the periods and timeouts of this package. Only tests change them.
 type timing struct {
-	coalesce  time.Duration // how long a busy ingress collects changes
-	tick      time.Duration // interval between checks for due work
-	heartbeat time.Duration // interval between heartbeats, and between the keepalives of subscribers
-	silence   time.Duration // time without a message after which a link resubscribes
-	expire    time.Duration // time after which unused subscribers and snapshots are dropped, and idle instances stop
-	request   time.Duration // timeout of one request
-	backoff   time.Duration // maximum delay after failures
-	run       time.Duration // timeout of one run of a process
+	coalesce          time.Duration // how long a busy ingress collects changes
+	tick              time.Duration // interval between checks for due work
+	heartbeat         time.Duration // interval between heartbeats, and between the keepalives of subscribers
+	inactivityTimeout time.Duration // time without a message after which a subscription resubscribes
+	expire            time.Duration // time after which unused subscribers and snapshots are dropped, and idle instances stop
+	request           time.Duration // timeout of one request
+	backoff           time.Duration // maximum delay after failures
+	run               time.Duration // timeout of one run of a process
 }
 
 var defaultTiming = timing{
-	coalesce:  2 * time.Millisecond,
-	tick:      100 * time.Millisecond,
-	heartbeat: 500 * time.Millisecond,
-	silence:   2 * time.Second,
-	expire:    10 * time.Second,
-	request:   10 * time.Second,
-	backoff:   2 * time.Second,
-	run:       time.Minute,
+	coalesce:          2 * time.Millisecond,
+	tick:              100 * time.Millisecond,
+	heartbeat:         500 * time.Millisecond,
+	inactivityTimeout: 2 * time.Second,
+	expire:            10 * time.Second,
+	request:           10 * time.Second,
+	backoff:           2 * time.Second,
+	run:               time.Minute,
 }
 
 // messenger sends the requests and notifications of a silo or client. Messages to the silo itself bypass the network. The methods
@@ -60,7 +60,7 @@ type messenger struct {
 // localQueueSize is the capacity of the queue of notifications that a silo sends to itself.
 const localQueueSize = 4096
 
-// now reads the clock by which silence is measured.
+// now reads the clock by which inactivity is measured.
 func (p *messenger) now() time.Time { return p.views.Lull.Now() }
 
 // selfAddr returns this silo's address, or "" for a client.

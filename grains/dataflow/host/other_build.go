@@ -46,15 +46,15 @@ func (f *Follower) followOtherBuild(ctx context.Context, t target) (wire.Followe
 // otherBuildCopy is the sink of a copy that followOtherBuild has created.
 type otherBuildCopy struct{ *outputCopy }
 
-// followsOtherBuild reports whether a link follows the instance of another build.
-func (l *link) followsOtherBuild() bool {
-	_, isPrivateCopy := l.sink.(otherBuildCopy)
-	return isPrivateCopy || l.feedsRelay()
+// followsOtherBuild reports whether a subscription follows the instance of another build.
+func (sub *subscription) followsOtherBuild() bool {
+	_, isPrivateCopy := sub.sink.(otherBuildCopy)
+	return isPrivateCopy || sub.feedsRelay()
 }
 
-// feedsRelay reports whether a link feeds a relay.
-func (l *link) feedsRelay() bool {
-	port, ok := l.sink.(portSink)
+// feedsRelay reports whether a subscription feeds a relay.
+func (sub *subscription) feedsRelay() bool {
+	port, ok := sub.sink.(portSink)
 	return ok && port.instance.relay != nil
 }
 

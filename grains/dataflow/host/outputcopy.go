@@ -10,26 +10,26 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An outputCopy is shared by the readers of a view on one silo or client. A link writes to it, through the methods of sink.
+// An outputCopy is shared by the readers of a view on one silo or client. A subscription writes to it, through the methods of sink.
 // Readers use it from any goroutine under the read lock, or watch it: each change is queued for the watchers while mu is held, so
 // they see the changes in order. session.go implements reads with a session token, and partial.go the reads of processes.
 
 // ErrStopped means that the silo or client on which the view is followed has stopped.
 var ErrStopped = errors.New("the node has stopped, and follows no views")
 
-// outputCopy is the copy of an operator's output on this silo or client. It is a wire.Followed, and the sink of its link.
+// outputCopy is the copy of an operator's output on this silo or client. It is a wire.Followed, and the sink of its subscription.
 type outputCopy struct {
-	node      string
-	code      uint64        // the Code hash of the view's wire.Build
-	ready     chan struct{} // closed at the first snapshot
-	stopped   <-chan struct{}
-	denied    chan struct{} // closed if this silo or client is not allowed to follow the operator
-	closeLink func()        // closes the copy's link
-	onChange  func()        // called after each change, without the lock
+	node              string
+	code              uint64        // the Code hash of the view's wire.Build
+	ready             chan struct{} // closed at the first snapshot
+	stopped           <-chan struct{}
+	denied            chan struct{} // closed if this silo or client is not allowed to follow the operator
+	closeSubscription func()        // closes the copy's subscription
+	onChange          func()        // called after each change, without the lock
 
-	switching sync.Mutex // locked before mu; see fallback.go
-	local     bool       // a local instance feeds the copy
-	links     *fallback  // the links that currently feed the copy
+	switching     sync.Mutex // locked before mu; see fallback.go
+	local         bool       // a local instance feeds the copy
+	subscriptions *fallback  // the subscriptions that currently feed the copy
 
 	refresher refresher
 
@@ -45,9 +45,9 @@ type outputCopy struct {
 	fresh            freshness
 }
 
-func newCopy(node string, kind *wire.NodeKind, stopped <-chan struct{}, closeLink, onChange func()) *outputCopy {
+func newCopy(node string, kind *wire.NodeKind, stopped <-chan struct{}, closeSubscription, onChange func()) *outputCopy {
 	return &outputCopy{
-		node: node, ready: make(chan struct{}), stopped: stopped, denied: make(chan struct{}), closeLink: closeLink, onChange: onChange,
+		node: node, ready: make(chan struct{}), stopped: stopped, denied: make(chan struct{}), closeSubscription: closeSubscription, onChange: onChange,
 		errChanged: make(chan struct{}), copy: kind.Materialize(), watchers: follow.Watchers{Of: kind},
 	}
 }

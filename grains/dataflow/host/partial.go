@@ -137,7 +137,7 @@ func (r variableOrigin) awaitComplete(ctx context.Context) bool {
 		// Check the same list a second time, because in a growing family a new list always contains keys that are still in
 		// transit.
 		missing, complete := r.expectedKeys(ctx)
-		if complete && arrived(missing) || backoff.Sleep(ctx, r.host.timing.silence) && complete && arrived(missing) {
+		if complete && arrived(missing) || backoff.Sleep(ctx, r.host.timing.inactivityTimeout) && complete && arrived(missing) {
 			return true
 		}
 	}

@@ -236,7 +236,7 @@ func (h *Host) probePaginated() {
 				continue
 			}
 
-			ctx, cancel := context.WithTimeout(h.lifetime, h.timing.silence)
+			ctx, cancel := context.WithTimeout(h.lifetime, h.timing.inactivityTimeout)
 			answer, err := h.messenger.call(ctx, dest, message{Type: requestQuery, Part: 1})
 			cancel()
 

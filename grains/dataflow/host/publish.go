@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A publisher is the sending end of the subscriptions to one instance; link.go implements the other end. The instance calls emit
-// with each change of its output. The publisher numbers the change, splits it into messages, and sends them to all subscribers
+// A publisher is the sending end of the subscriptions to one instance; subscription.go implements the other end. The instance calls
+// emit with each change of its output. The publisher numbers the change, splits it into messages, and sends them to all subscribers
 // without waiting. A subscriber that is new or has missed something calls subscribe, and gets recent changes or a snapshot.
 
 // publisher represents an instance's output as a sequence of changes, and tracks its subscribers. It has no per-subscriber
@@ -37,7 +37,7 @@ type publisher struct {
 	snapshots    map[uint64]*snapshot     // by the sequence number at which they were taken
 }
 
-// subscriber identifies one link of one Follower.
+// subscriber identifies one subscription of one Follower.
 type subscriber struct {
 	addr       string
 	sender, id uint64

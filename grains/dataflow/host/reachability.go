@@ -8,12 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// This file detects whether a link is cut off from its sources, so that a copy can fall back to a local instance (fallback.go). A
-// link is cut off if the silo of its instance does not answer, or if that instance reports that one of its own inputs is cut off.
-// Only links to nodes whose sources are on every silo are probed.
+// This file detects whether a subscription is cut off from its sources, so that a copy can fall back to a local instance
+// (fallback.go). A subscription is cut off if the silo of its instance does not answer, or if that instance reports that one of its
+// own inputs is cut off. Only subscriptions to nodes whose sources are on every silo are probed.
 
-// reachability tracks whether the instances upstream of a link can be reached. It uses atomics, because the link's lock is held
-// while an operator is busy.
+// reachability tracks whether the instances upstream of a subscription can be reached. It uses atomics, because the subscription's
+// lock is held while an operator is busy.
 type reachability struct {
 	lastContact atomic.Int64 // when the instance was last heard from, in Unix nanoseconds
 	cutOff      atomic.Bool
@@ -29,37 +29,37 @@ func (r *reachability) silentFor(now time.Time) time.Duration {
 	return time.Duration(now.UnixNano() - r.lastContact.Load())
 }
 
-// upstream returns where the link's instance is.
-func (l *link) upstream() (location, error) {
-	t := target{l.node, l.build}
-	if parseInstanceID(l.node).local {
-		return l.messenger.locateLocal(t, l.sender+l.reachability.seedOffset.Load())
+// upstream returns where the subscription's instance is.
+func (sub *subscription) upstream() (location, error) {
+	t := target{sub.node, sub.build}
+	if parseInstanceID(sub.node).local {
+		return sub.messenger.locateLocal(t, sub.sender+sub.reachability.seedOffset.Load())
 	}
-	return l.messenger.locate(t)
+	return sub.messenger.locate(t)
 }
 
 // probe runs until ctx ends. Whenever the instance has been silent for too long, probe asks its silo, and sets
 // reachability.cutOff from the result. An instance that is merely busy counts as reachable.
-func (l *link) probe(ctx context.Context) {
-	l.reachability.recordMessage(&message{}, l.messenger.now())
-	for backoff.Sleep(ctx, l.timing.heartbeat) {
-		l.messenger.views.Lull.Await(ctx.Done())
-		if l.reachability.silentFor(l.messenger.now()) < l.timing.silence {
+func (sub *subscription) probe(ctx context.Context) {
+	sub.reachability.recordMessage(&message{}, sub.messenger.now())
+	for backoff.Sleep(ctx, sub.timing.heartbeat) {
+		sub.messenger.views.Lull.Await(ctx.Done())
+		if sub.reachability.silentFor(sub.messenger.now()) < sub.timing.inactivityTimeout {
 			continue
 		}
 
-		dest, err := l.upstream()
+		dest, err := sub.upstream()
 		var answer *message
 		if err == nil {
-			probeCtx, cancel := context.WithTimeout(ctx, l.timing.silence/2)
-			answer, err = l.messenger.call(probeCtx, dest, message{Type: requestReachable})
+			probeCtx, cancel := context.WithTimeout(ctx, sub.timing.inactivityTimeout/2)
+			answer, err = sub.messenger.call(probeCtx, dest, message{Type: requestReachable})
 			cancel()
 		}
 
-		l.reachability.cutOff.Store(err != nil || answer.Cut)
+		sub.reachability.cutOff.Store(err != nil || answer.Cut)
 		if err != nil {
-			l.reachability.seedOffset.Add(1)
-			l.resubscribeIfMoved()
+			sub.reachability.seedOffset.Add(1)
+			sub.resubscribeIfMoved()
 		}
 	}
 }
@@ -67,7 +67,7 @@ func (l *link) probe(ctx context.Context) {
 // cutOff reports whether an input of an instance is unreachable. It requires no lock.
 func (s *operatorInstance) cutOff() bool {
 	for i := range s.ports {
-		if s.ports[i].link.reachability.cutOff.Load() {
+		if s.ports[i].subscription.reachability.cutOff.Load() {
 			return true
 		}
 	}

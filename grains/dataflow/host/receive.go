@@ -1,8 +1,8 @@
 package host
 
-// A receiver puts the notifications of one link in order. They may be lost, be duplicated, or arrive while a snapshot is being
-// fetched. Each change leads from one sequence number to the next, and a heartbeat repeats the current number. The receiver
-// accepts a change only if it starts at the sink's sequence number. A higher number indicates a gap, after which the link
+// A receiver puts the notifications of one subscription in order. They may be lost, be duplicated, or arrive while a snapshot is
+// being fetched. Each change leads from one sequence number to the next, and a heartbeat repeats the current number. The receiver
+// accepts a change only if it starts at the sink's sequence number. A higher number indicates a gap, after which the subscription
 // resubscribes.
 
 // change is one change of an instance's output, reassembled from its messages. It leads from one sequence number to another.
@@ -13,26 +13,26 @@ type change struct {
 	reset                 bool
 }
 
-// receiver decides which changes are applied, and when a snapshot is needed. It does no I/O: its link holds the lock and sends
-// the requests. While it is not synced, it buffers a bounded number of changes, to apply them after the snapshot.
+// receiver decides which changes are applied, and when a snapshot is needed. It does no I/O: its subscription holds the lock and
+// sends the requests. While it is not synced, it buffers a bounded number of changes, to apply them after the snapshot.
 type receiver struct {
 	incarnation, seq uint64 // the state that the sink has reached; both are 0 before the first snapshot
 	frontier         frontiers
 	invalid          bool     // a change could not be applied, so the sink's state does not match seq
-	synced           bool     // changes are applied as they arrive; false while the link is subscribing
+	synced           bool     // changes are applied as they arrive; false while a request to subscribe is in progress
 	buffered         []change // the changes that arrived while the receiver was not synced
 	bufferedBytes    int
 	parts            assembler
 }
 
-// These limit receiver.buffered. If a limit is exceeded, the changes are dropped, and the link later detects the gap.
+// These limit receiver.buffered. If a limit is exceeded, the changes are dropped, and the subscription later detects the gap.
 const (
 	maxBuffered      = 4096
 	maxBufferedBytes = 16 << 20
 )
 
 // receive handles one message from the upstream instance, and returns the change to apply now, or nil. gap is true if a change is
-// missing, so that the link must resubscribe.
+// missing, so that the subscriber must resubscribe.
 func (r *receiver) receive(m *message) (apply *change, gap bool) {
 	c, complete := r.parts.add(m)
 	if !complete {
@@ -61,7 +61,7 @@ func (r *receiver) buffer(c change) {
 func (r *receiver) accept(c change) (apply *change, gap bool) {
 	switch {
 	case c.incarnation != r.incarnation:
-		// It is from an instance that the link has left. A restarted instance would not know this subscriber.
+		// It is from an instance that the subscription has left. A restarted instance would not know this subscriber.
 		return nil, false
 	case c.from == c.to && c.to == r.seq:
 		// A heartbeat at the current sequence number. It may advance the frontier.
@@ -79,7 +79,7 @@ func (r *receiver) accept(c change) (apply *change, gap bool) {
 		return &c, false
 	}
 
-	// Something between r.seq and c.from is missing. Buffer the change, because it may directly follow the data that the link
+	// Something between r.seq and c.from is missing. Buffer the change, because it may directly follow the data that the subscription
 	// will fetch.
 	r.unsync()
 	if c.from != c.to {

@@ -206,16 +206,16 @@ func (f *Follower) refreshCopy(c *outputCopy) error {
 	ctx, cancel := context.WithTimeout(f.lifetime, f.timing.run)
 	defer cancel()
 
-	activeLink := c.activeLink()
-	if activeLink == nil {
+	activeSubscription := c.activeSubscription()
+	if activeSubscription == nil {
 		return errRestarted
 	}
 
-	goal, err := activeLink.refresh(ctx, func() bool { return c.activeLink() != activeLink })
+	goal, err := activeSubscription.refresh(ctx, func() bool { return c.activeSubscription() != activeSubscription })
 	if err == nil {
 		err = awaitProgress(ctx, f.timing, func() (bool, bool) {
 			reached, restarted := progress(goal)
-			return reached, restarted || c.activeLink() != activeLink
+			return reached, restarted || c.activeSubscription() != activeSubscription
 		})
 	}
 
@@ -257,21 +257,21 @@ func awaitProgress(ctx context.Context, t timing, progress func() (reached, rest
 	}
 }
 
-// refresh makes the link's instance catch up with its sources, and returns the position that the instance has reached. It gives
-// up when the link moves, or when abandoned reports true. A silo whose format is older than view.CausalFormat cannot refresh, so
-// the result is then the zero position.
-func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontier, error) {
-	upstream := l.location()
+// refresh makes the subscription's instance catch up with its sources, and returns the position that the instance has reached. It
+// gives up when the subscription moves, or when abandoned reports true. A silo whose format is older than view.CausalFormat cannot
+// refresh, so the result is then the zero position.
+func (sub *subscription) refresh(ctx context.Context, abandoned func() bool) (wire.Frontier, error) {
+	upstream := sub.location()
 	if upstream.ID == "" {
 		return wire.Frontier{}, errNoOwner
 	}
-	if upstream.ID != l.messenger.self && upstream.Format() < view.CausalFormat {
+	if upstream.ID != sub.messenger.self && upstream.Format() < view.CausalFormat {
 		return wire.Frontier{}, nil
 	}
 
-	l.mu.Lock()
-	incarnation := l.rx.incarnation
-	l.mu.Unlock()
+	sub.mu.Lock()
+	incarnation := sub.rx.incarnation
+	sub.mu.Unlock()
 
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -280,16 +280,16 @@ func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontie
 	defer cancel(nil)
 
 	watcher.Go(func() {
-		for backoff.Sleep(ctx, l.timing.tick) {
-			if !l.location().same(upstream) || abandoned() {
+		for backoff.Sleep(ctx, sub.timing.tick) {
+			if !sub.location().same(upstream) || abandoned() {
 				cancel(errRestarted)
 			}
 		}
 	})
 
-	answer, err := l.messenger.call(ctx, upstream, message{Type: requestRefresh, Incarnation: incarnation})
+	answer, err := sub.messenger.call(ctx, upstream, message{Type: requestRefresh, Incarnation: incarnation})
 	if err != nil {
-		return wire.Frontier{}, fmt.Errorf("operator %s at silo %s: %w", parseInstanceID(l.node).node, upstream.Addr, err)
+		return wire.Frontier{}, fmt.Errorf("operator %s at silo %s: %w", parseInstanceID(sub.node).node, upstream.Addr, err)
 	}
 	if answer.Type != answerCurrent {
 		return wire.Frontier{}, answer.refusalError(upstream.Member)
@@ -298,12 +298,12 @@ func (l *link) refresh(ctx context.Context, abandoned func() bool) (wire.Frontie
 	return wire.Frontier{Ingress: answer.Incarnation, Number: answer.To}, nil
 }
 
-// location returns where the link has last subscribed.
-func (l *link) location() location {
-	l.upstreamMu.Lock()
-	defer l.upstreamMu.Unlock()
+// location returns where sub last subscribed.
+func (sub *subscription) location() location {
+	sub.upstreamMu.Lock()
+	defer sub.upstreamMu.Unlock()
 
-	return l.at
+	return sub.at
 }
 
 // answerRefresh answers requestRefresh.
@@ -378,7 +378,7 @@ func (s *operatorInstance) refreshInputs(ctx context.Context) error {
 	inputs, groupCtx := errgroup.WithContext(ctx)
 	for i := range s.ports {
 		inputs.Go(func() (err error) {
-			goals[i], err = s.ports[i].link.refresh(groupCtx, func() bool { return false })
+			goals[i], err = s.ports[i].subscription.refresh(groupCtx, func() bool { return false })
 			return err
 		})
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file describes the instances and links of one silo, for the silo's reports of the running graph. The exported names
+// This file describes the instances and subscriptions of one silo, for the silo's reports of the running graph. The exported names
 // call an operator instance a station.
 
 // Survey describes the part of the graph that runs on one silo. Its lists are unordered.
@@ -36,19 +36,19 @@ type SurveyedStation struct {
 
 // SurveyedLink is an input of an instance, or of the silo's copy of an output.
 type SurveyedLink struct {
-	ID       uint64 // stable across surveys; 0 if the link is closed because its instance has failed
+	ID       uint64 // stable across surveys; 0 if the subscription is closed because its instance has failed
 	From, To Site   // To is zero for a copy
 	Silo     string // the address of From; "" if it has no owner
 	Elements int64  // number of elements that changes have added or removed so far
 	// Delay is how long the last change took from its arrival until it was applied. Queued is true if more messages are waiting.
 	Delay  time.Duration
 	Queued bool
-	// Behind is how long ago the link was known to have the whole output; 0 while heartbeats arrive on time.
+	// Behind is how long ago the subscription was known to have the whole output; 0 while heartbeats arrive on time.
 	Behind time.Duration
 	Cut    bool
 }
 
-// Survey describes what runs on this silo. It takes no lock of an instance or a link, because those locks are held while an
+// Survey describes what runs on this silo. It takes no lock of an instance or a subscription, because those locks are held while an
 // operator is busy.
 func (h *Host) Survey() (survey Survey) {
 	for _, n := range h.graph.Nodes() {
@@ -72,17 +72,17 @@ func (h *Host) Survey() (survey Survey) {
 		if instances[name] == nil && h.shouldReport(name, b) {
 			id := parseInstanceID(name)
 			survey.Stations = append(survey.Stations, SurveyedStation{Site: id.describe(), Kind: h.kindAt(id), Code: h.codeAt(id), Failure: b.cause})
-			survey.Links = append(survey.Links, h.closedLinks(id)...)
+			survey.Links = append(survey.Links, h.closedSubscriptions(id)...)
 		}
 	}
 
-	for _, l := range h.openLinks() {
-		if l.followsOtherBuild() {
+	for _, sub := range h.openSubscriptions() {
+		if sub.followsOtherBuild() {
 			continue
 		}
 
-		described := l.describe()
-		if port, ok := l.sink.(portSink); ok {
+		described := sub.describe()
+		if port, ok := sub.sink.(portSink); ok {
 			if instances[port.instance.instanceID.name()] != port.instance {
 				continue // the instance has just started or stopped
 			}
@@ -107,23 +107,23 @@ func (s *operatorInstance) describe() SurveyedStation {
 	return surveyed
 }
 
-func (l *link) describe() SurveyedLink {
-	upstream, _ := l.upstream() // without an owner there is no address
+func (sub *subscription) describe() SurveyedLink {
+	upstream, _ := sub.upstream() // without an owner there is no address
 	described := SurveyedLink{
-		ID: l.sender + l.id, From: parseInstanceID(l.node).describe(), Silo: upstream.Addr, Cut: l.reachability.cutOff.Load(),
-		Elements: l.counts.elements.Load(), Delay: time.Duration(l.counts.delay.Load()),
-		Queued: l.mailbox != nil && l.mailbox.bytes.Load() > 0,
+		ID: sub.sender + sub.id, From: parseInstanceID(sub.node).describe(), Silo: upstream.Addr, Cut: sub.reachability.cutOff.Load(),
+		Elements: sub.counts.elements.Load(), Delay: time.Duration(sub.counts.delay.Load()),
+		Queued: sub.mailbox != nil && sub.mailbox.bytes.Load() > 0,
 	}
 
-	if age := l.messenger.now().Sub(time.Unix(0, l.upToDateAt.Load())); age > 2*l.timing.heartbeat {
+	if age := sub.messenger.now().Sub(time.Unix(0, sub.upToDateAt.Load())); age > 2*sub.timing.heartbeat {
 		described.Behind = age
 	}
 
 	return described
 }
 
-// closedLinks returns the inputs that a failed operator had, so that it keeps its place in the graph.
-func (h *Host) closedLinks(id instanceID) (links []SurveyedLink) {
+// closedSubscriptions returns the inputs that a failed operator had, so that it keeps its place in the graph.
+func (h *Host) closedSubscriptions(id instanceID) (subscriptions []SurveyedLink) {
 	info, _ := h.graph.Node(id.node)
 	if h.plan.mergesParts(id) {
 		info.Inputs = []string{id.node}
@@ -137,11 +137,11 @@ func (h *Host) closedLinks(id instanceID) (links []SurveyedLink) {
 				addr = owner.Addr
 			}
 
-			links = append(links, SurveyedLink{From: upstream.describe(), To: id.describe(), Silo: addr})
+			subscriptions = append(subscriptions, SurveyedLink{From: upstream.describe(), To: id.describe(), Silo: addr})
 		}
 	}
 
-	return links
+	return subscriptions
 }
 
 func (h *Host) codeAt(id instanceID) uint64 {

@@ -12,14 +12,14 @@ type instanceCounts struct {
 	elements atomic.Int64 // size of an operator's output; a source does not count its elements
 }
 
-// linkCounts holds the counters of a link that Host.Survey reads without the link's lock.
-type linkCounts struct {
+// subscriptionCounts holds the counters of a subscription that Host.Survey reads without the subscription's lock.
+type subscriptionCounts struct {
 	elements atomic.Int64 // number of elements that changes have added or removed
 	delay    atomic.Int64 // nanoseconds from the arrival of the last change until it was applied
 }
 
 // countApplied counts a message that has been applied.
-func (c *linkCounts) countApplied(m *message, arrived time.Time) {
+func (c *subscriptionCounts) countApplied(m *message, arrived time.Time) {
 	n := int64(0)
 	for range flow.SplitBatch(m.Batch, 1) {
 		n++

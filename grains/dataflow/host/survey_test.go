@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 )
 
-// An operator that hangs holds the locks of its instance and its link. A survey is needed most then.
+// An operator that hangs holds the locks of its instance and its subscription. A survey is needed most then.
 func TestSurveyWaitsForNoOperator(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -21,9 +21,9 @@ func TestSurveyWaitsForNoOperator(t *testing.T) {
 		time.Sleep(quick.heartbeat / 2)
 		synctest.Wait()
 
-		for _, l := range n.host.openLinks() {
-			l.mu.Lock()
-			defer l.mu.Unlock()
+		for _, sub := range n.host.openSubscriptions() {
+			sub.mu.Lock()
+			defer sub.mu.Unlock()
 		}
 
 		s := n.host.findRunning(&message{Node: "likes"})

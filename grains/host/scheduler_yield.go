@@ -9,11 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A running method can yield the turn of its [gate] temporarily, so that other calls run meanwhile. A reentrant method does so
+// A running method can yield the turn of its [scheduler] temporarily, so that other calls run meanwhile. A reentrant method does so
 // during its calls, any method while it waits in grains.Receive, and a transaction between two attempts. The turn is always
 // reacquired before the method's code continues, and the activation does not end before that.
 //
-// There are three mechanisms. Each increments gate.yielded while the turn is yielded, which keeps the activation from ending.
+// There are three mechanisms. Each increments scheduler.yielded while the turn is yielded, which keeps the activation from ending.
 //
 //   - yieldForOneCall and reacquire. The method's goroutines may make several calls at once, which turn.outgoingCalls counts. The turn is
 //     yielded for the first call, and reacquired after the last. Only one goroutine queues for the turn, and sets the state
@@ -28,9 +28,9 @@ import (
 
 // withoutTurn yields the turn while call runs, unless a transaction is open or grains.Parallel is waiting. It reacquires the
 // turn before it returns.
-func (g *gate) withoutTurn(ctx context.Context, t *turn, call func() error) error {
-	if t.branch == nil && wire.BlockOf(ctx) == nil && !t.flags.has(inParallel) && g.yieldForOneCall(t) {
-		defer g.reacquire(t, commit.Holder{})
+func (sched *scheduler) withoutTurn(ctx context.Context, t *turn, call func() error) error {
+	if t.branch == nil && wire.BlockOf(ctx) == nil && !t.flags.has(inParallel) && sched.yieldForOneCall(t) {
+		defer sched.reacquire(t, commit.Holder{})
 	}
 	return call()
 }
@@ -38,31 +38,31 @@ func (g *gate) withoutTurn(ctx context.Context, t *turn, call func() error) erro
 // yieldForOneCall yields the turn for one more call that t makes. It returns false if the turn is pinned or over. It also returns false
 // if t is nested in a turn that is not yielded: no other call would be admitted, and t would have to queue behind the calls that
 // wait for that outer turn.
-func (g *gate) yieldForOneCall(t *turn) bool {
-	g.lock()
-	for t.state&(yieldedForCall|exited|pinned|sharing|nested) == 0 && g.hasNested(t.call) {
+func (sched *scheduler) yieldForOneCall(t *turn) bool {
+	sched.lock()
+	for t.state&(yieldedForCall|exited|pinned|sharing|nested) == 0 && sched.hasNested(t.call) {
 		// A nested call is still running in the turn, although its caller no longer waits for the reply.
-		g.awaitChange()
+		sched.awaitChange()
 	}
 
 	if t.state&(exited|pinned|nested) != 0 || t.outgoingCalls == math.MaxUint16 {
-		g.unlock()
+		sched.unlock()
 		return false
 	}
 
 	t.outgoingCalls++
 	if t.state&yieldedForCall != 0 {
 		t.flags.set(waitsConcurrently)
-		g.unlock()
+		sched.unlock()
 		return true
 	}
 
 	t.state |= yieldedForCall
-	g.yielded++
-	g.turnHolders = slices.DeleteFunc(g.turnHolders, func(c commit.CallID) bool { return c == t.call })
-	g.notifyChange()
-	wounds := g.signal(g.turnstile.Leave(t.call))
-	g.unlockAndWound(wounds)
+	sched.yielded++
+	sched.turnHolders = slices.DeleteFunc(sched.turnHolders, func(c commit.CallID) bool { return c == t.call })
+	sched.notifyChange()
+	wounds := sched.signal(sched.turnstile.Leave(t.call))
+	sched.unlockAndWound(wounds)
 
 	return true
 }
@@ -70,65 +70,65 @@ func (g *gate) yieldForOneCall(t *turn) bool {
 // reacquire undoes yieldForOneCall, and returns when t has the turn again. If several calls of t are in progress, the turn is reacquired
 // after the last of them, because until then one of them may have to call back into this grain. holder is the attempt that is
 // about to begin in t, if any. It wounds younger attempts.
-func (g *gate) reacquire(t *turn, holder commit.Holder) {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) reacquire(t *turn, holder commit.Holder) {
+	sched.lock()
+	defer sched.unlock()
 
 	t.outgoingCalls--
 	for t.state&yieldedForCall != 0 {
 		if t.outgoingCalls > 0 || t.state&returning != 0 {
-			g.awaitChange()
+			sched.awaitChange()
 			continue
 		}
 
 		t.state |= returning
-		if !g.requestTurnAgain(t, holder) {
+		if !sched.requestTurnAgain(t, holder) {
 			return
 		}
 
 		t.state &^= returning
 		if t.outgoingCalls > 0 { // another call has begun meanwhile, on another goroutine
-			wounds := g.signal(g.turnstile.Leave(t.call))
-			g.notifyChange()
-			g.unlockAndWound(wounds)
-			g.lock()
+			wounds := sched.signal(sched.turnstile.Leave(t.call))
+			sched.notifyChange()
+			sched.unlockAndWound(wounds)
+			sched.lock()
 			continue
 		}
 
-		g.noteReacquired(t)
+		sched.noteReacquired(t)
 	}
 }
 
-// noteReacquired notes that t has the turn again. The gate is locked.
-func (g *gate) noteReacquired(t *turn) {
+// noteReacquired notes that t has the turn again. The scheduler is locked.
+func (sched *scheduler) noteReacquired(t *turn) {
 	t.state &^= yieldedForCall
-	g.yielded--
-	g.turnHolders = append(g.turnHolders, t.call)
-	g.notifyChange()
+	sched.yielded--
+	sched.turnHolders = append(sched.turnHolders, t.call)
+	sched.notifyChange()
 }
 
 // requestTurnAgain asks for the turn that t has yielded, and waits for it unconditionally. It returns false if t's method has
-// returned. The gate is locked before and after, not in between.
-func (g *gate) requestTurnAgain(t *turn, holder commit.Holder) bool {
-	if g.shared.faults.skipReacquire.On() {
+// returned. The scheduler is locked before and after, not in between.
+func (sched *scheduler) requestTurnAgain(t *turn, holder commit.Holder) bool {
+	if sched.shared.faults.skipReacquire.On() {
 		return true
 	}
 
-	granted, w, wounds := g.arriveAgain(t, holder)
+	granted, w, wounds := sched.arriveAgain(t, holder)
 	if w != nil {
 		w.survivesEnd = true
 	}
 
-	g.unlockAndWound(wounds)
+	sched.unlockAndWound(wounds)
 	if !granted {
-		g.awaitReacquired(t, t.call, w)
+		sched.awaitReacquired(t, t.call, w)
 	}
 
-	g.lock()
+	sched.lock()
 
 	// If the turnstile has refused the attempt, the method still needs its turn, and asks as a non-transactional call.
 	if t.state&exited == 0 && !granted && !w.granted && !holder.IsPlain() { // the attempt has ended meanwhile
-		return g.requestTurnAgain(t, commit.Holder{})
+		return sched.requestTurnAgain(t, commit.Holder{})
 	}
 
 	return t.state&exited == 0
@@ -137,7 +137,7 @@ func (g *gate) requestTurnAgain(t *turn, holder commit.Holder) bool {
 // awaitReacquired waits until the turnstile answers w, which is the request of call to reacquire t's turn. When the context of
 // t's call ends, it stops waiting for the lock and for the queue, and waits only for the running turn. A turn that was released
 // temporarily during its transaction (turn_reclaim.go) does so immediately.
-func (g *gate) awaitReacquired(t *turn, call commit.CallID, w *waiter) {
+func (sched *scheduler) awaitReacquired(t *turn, call commit.CallID, w *waiter) {
 	if !t.flags.has(reclaimsTurn) {
 		select {
 		case <-w.done:
@@ -147,33 +147,33 @@ func (g *gate) awaitReacquired(t *turn, call commit.CallID, w *waiter) {
 	}
 
 	if !t.flags.set(expedited) {
-		g.lock()
-		g.unlockAndWound(g.signal(g.turnstile.Expedite(call)))
+		sched.lock()
+		sched.unlockAndWound(sched.signal(sched.turnstile.Expedite(call)))
 	}
 	<-w.done
 }
 
 // arriveAgain is arrive for a turn that was yielded.
-func (g *gate) arriveAgain(t *turn, holder commit.Holder) (granted bool, w *waiter, wounds []commit.Attempt) {
+func (sched *scheduler) arriveAgain(t *turn, holder commit.Holder) (granted bool, w *waiter, wounds []commit.Attempt) {
 	if holder.IsPlain() {
-		return g.arrive(t, holder, 0, t.state&sharing != 0)
+		return sched.arrive(t, holder, 0, t.state&sharing != 0)
 	}
 
-	granted, signals := g.turnstile.Resume(t.call, holder)
+	granted, signals := sched.turnstile.Resume(t.call, holder)
 	if !granted {
-		w = g.addWaiter(t.call)
+		w = sched.addWaiter(t.call)
 	}
 
-	return granted, w, g.signal(signals)
+	return granted, w, sched.signal(signals)
 }
 
-// abandon ends a turn whose method has returned without waiting for the calls that the turn was yielded for. The gate
+// abandon ends a turn whose method has returned without waiting for the calls that the turn was yielded for. The scheduler
 // is locked.
-func (g *gate) abandon(t *turn) {
+func (sched *scheduler) abandon(t *turn) {
 	t.state &^= yieldedForCall
-	g.yielded--
-	if w := g.waiting[t.call]; w != nil {
-		delete(g.waiting, t.call)
+	sched.yielded--
+	if w := sched.waiting[t.call]; w != nil {
+		delete(sched.waiting, t.call)
 		close(w.done)
 	}
 }
@@ -181,155 +181,155 @@ func (g *gate) abandon(t *turn) {
 // pin gives t the turn exclusively, and keeps it from being yielded, because a transaction is about to be opened. It first waits
 // for the calls of t that are in progress. waited is true if t had shared the turn, and had to wait for exclusive access. ok is
 // false if t shares the turn with turns that wait for t.
-func (g *gate) pin(t *turn) (waited, ok bool) {
+func (sched *scheduler) pin(t *turn) (waited, ok bool) {
 	// The turn may have been yielded early (turn_single_transaction.go).
-	g.reacquireYielded(t)
-	g.lock()
+	sched.reacquireYielded(t)
+	sched.lock()
 
 	for t.state&yieldedForCall != 0 {
-		g.awaitChange()
+		sched.awaitChange()
 	}
 
 	if t.state&sharing != 0 && t.state&nested != 0 {
-		g.unlock()
+		sched.unlock()
 		return false, false
 	}
 
 	t.state |= pinned
 	if t.state&sharing == 0 {
-		g.unlock()
+		sched.unlock()
 		return false, true
 	}
 
 	t.state &^= sharing
-	g.yielded++
-	g.turnHolders = slices.DeleteFunc(g.turnHolders, func(c commit.CallID) bool { return c == t.call })
+	sched.yielded++
+	sched.turnHolders = slices.DeleteFunc(sched.turnHolders, func(c commit.CallID) bool { return c == t.call })
 
 	// The reader releases its share while it waits, because two readers that kept their shares would deadlock.
-	granted, signals := g.turnstile.Alone(t.call)
+	granted, signals := sched.turnstile.Alone(t.call)
 	var w *waiter
 	if !granted {
-		w = g.addWaiter(t.call)
+		w = sched.addWaiter(t.call)
 		w.survivesEnd = true
 	}
 
-	wounds := g.signal(signals)
-	g.unlockAndWound(wounds)
+	wounds := sched.signal(signals)
+	sched.unlockAndWound(wounds)
 	if !granted {
-		g.awaitReacquired(t, t.call, w)
+		sched.awaitReacquired(t, t.call, w)
 	}
 
-	g.lock()
-	g.yielded--
-	g.turnHolders = append(g.turnHolders, t.call)
-	g.unlock()
+	sched.lock()
+	sched.yielded--
+	sched.turnHolders = append(sched.turnHolders, t.call)
+	sched.unlock()
 
 	return !granted, true
 }
 
 // unpin records that the transaction is over. The turn may be yielded again, and remains exclusive.
-func (g *gate) unpin(t *turn) {
-	g.lock()
+func (sched *scheduler) unpin(t *turn) {
+	sched.lock()
 	t.state &^= pinned
-	g.notifyChange()
-	g.unlock()
+	sched.notifyChange()
+	sched.unlock()
 }
 
 // awaitNested waits until all calls that are nested in a call have returned. A nested call may still run although its caller has
 // stopped waiting, and no other turn may run concurrently with it.
-func (g *gate) awaitNested(call commit.CallID) {
-	g.lock()
-	for g.hasNested(call) {
-		g.awaitChange()
+func (sched *scheduler) awaitNested(call commit.CallID) {
+	sched.lock()
+	for sched.hasNested(call) {
+		sched.awaitChange()
 	}
-	g.unlock()
+	sched.unlock()
 }
 
 // yield releases a turn between two attempts of its transaction, and returns when it has reacquired the turn. It waits for that
 // unconditionally, because the method has not returned. Only a single-transaction method may remain without its turn, as after
 // yieldEarly. yield returns the result of mayRetry.
-func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
+func (sched *scheduler) yield(t *turn, next commit.Holder) (retry bool) {
 	call := t.call
-	g.awaitNested(call)
-	g.lock()
-	holders := g.turnHolders
-	g.turnHolders = nil
-	granted, signals := g.turnstile.Yield(call, next)
+	sched.awaitNested(call)
+	sched.lock()
+	holders := sched.turnHolders
+	sched.turnHolders = nil
+	granted, signals := sched.turnstile.Yield(call, next)
 	var w *waiter
 	if !granted {
-		w = g.addWaiter(call)
+		w = sched.addWaiter(call)
 		w.survivesEnd = true
-		g.yielded++
+		sched.yielded++
 	}
 
-	wounds := g.signal(signals)
-	g.unlockAndWound(wounds)
+	wounds := sched.signal(signals)
+	sched.unlockAndWound(wounds)
 
 	switch {
 	case granted:
 	case t.isSingleTxn() && len(holders) == 1:
-		if g.await(t.Context, call, w, 0) != nil {
-			return g.remainYielded(t)
+		if sched.await(t.Context, call, w, 0) != nil {
+			return sched.remainYielded(t)
 		}
 	default:
-		g.awaitReacquired(t, call, w)
+		sched.awaitReacquired(t, call, w)
 		if !w.granted {
-			g.reacquireOutsideTransaction(t, holders)
+			sched.reacquireOutsideTransaction(t, holders)
 		}
 	}
 
-	g.lock()
-	defer g.unlock()
+	sched.lock()
+	defer sched.unlock()
 
-	g.turnHolders = holders
+	sched.turnHolders = holders
 	if !granted {
-		g.yielded--
+		sched.yielded--
 	}
 
-	return g.mayRetry()
+	return sched.mayRetry()
 }
 
 // remainYielded handles a turn that has stopped waiting in yield: it marks the turn as yielded early. It returns the result of
 // mayRetry.
-func (g *gate) remainYielded(t *turn) (retry bool) {
-	g.lock()
-	defer g.unlock()
+func (sched *scheduler) remainYielded(t *turn) (retry bool) {
+	sched.lock()
+	defer sched.unlock()
 
 	t.state = t.state&^pinned | yieldedForCall
 	t.outgoingCalls++
 	t.flags.set(yieldedEarly)
-	g.notifyChange()
+	sched.notifyChange()
 
-	return g.mayRetry()
+	return sched.mayRetry()
 }
 
 // mayRetry reports whether a transaction that began here may make another attempt. It may not if an older transaction waits for
-// the activation to end, because the older transaction would have to wait again. The gate is locked.
-func (g *gate) mayRetry() bool { return !g.woundedAtEnd }
+// the activation to end, because the older transaction would have to wait again. The scheduler is locked.
+func (sched *scheduler) mayRetry() bool { return !sched.woundedAtEnd }
 
 // reacquireOutsideTransaction reacquires a yielded turn as a call outside of transactions. The turnstile has refused the turn,
 // because another coordinator has taken over its transaction. holders lists the calls that had the turn, the outermost first. The
 // others are nested in the outermost call again.
-func (g *gate) reacquireOutsideTransaction(t *turn, holders []commit.CallID) {
+func (sched *scheduler) reacquireOutsideTransaction(t *turn, holders []commit.CallID) {
 	first := holders[0]
-	g.lock()
-	granted, signals := g.turnstile.Arrive(first, commit.Holder{}, 0)
+	sched.lock()
+	granted, signals := sched.turnstile.Arrive(first, commit.Holder{}, 0)
 	var w *waiter
 	if !granted {
-		w = g.addWaiter(first)
+		w = sched.addWaiter(first)
 		w.survivesEnd = true
 	}
 
-	wounds := g.signal(signals)
-	g.unlockAndWound(wounds)
+	wounds := sched.signal(signals)
+	sched.unlockAndWound(wounds)
 	if w != nil {
-		g.awaitReacquired(t, first, w) // a non-transactional call that reacquires its turn is never refused
+		sched.awaitReacquired(t, first, w) // a non-transactional call that reacquires its turn is never refused
 	}
 
-	g.lock()
-	defer g.unlock()
+	sched.lock()
+	defer sched.unlock()
 
 	for _, call := range holders[1:] {
-		g.turnstile.Arrive(call, commit.Holder{}, first)
+		sched.turnstile.Arrive(call, commit.Holder{}, first)
 	}
 }

@@ -35,7 +35,7 @@ func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 	sink := &picky{outputCopy: &outputCopy{
 		ready: make(chan struct{}), onChange: func() {}, copy: extraNode.Materialize(),
 	}}
-	l := n.host.open(n.host.lifetime, n.host.target("extra"), sink)
+	sub := n.host.open(n.host.lifetime, n.host.target("extra"), sink)
 	<-sink.ready
 
 	holds := func(want int) func() error {
@@ -58,9 +58,9 @@ func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 	for i := range 10 {
 		require.NoError(t, extra.On(n.place()).Add(t.Context(), fmt.Sprint(i)))
 		eventually(t, holds(i+1))
-		l.mu.Lock()
+		sub.mu.Lock()
 		sink.refuse = i%2 == 0
-		l.mu.Unlock()
+		sub.mu.Unlock()
 	}
 }
 
@@ -71,24 +71,26 @@ func TestClientsFeedNoView(t *testing.T) {
 	w := newWorld(t, 1, 1)
 	h := w.at(0).host
 	sink := &outputCopy{ready: make(chan struct{}), onChange: func() {}, copy: w.kinds["extra"].Node().Materialize()}
-	l := h.open(h.lifetime, h.target("extra"), sink)
+	sub := h.open(h.lifetime, h.target("extra"), sink)
 	<-sink.ready
 
 	seq := func() uint64 {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return l.rx.seq
+		sub.mu.Lock()
+		defer sub.mu.Unlock()
+		return sub.rx.seq
 	}
 
-	l.mu.Lock()
-	forged := message{Type: notifyChange, Node: "extra", Subscription: l.id, Incarnation: l.rx.incarnation, From: l.rx.seq, To: l.rx.seq + 1, Last: true}
-	l.mu.Unlock()
+	sub.mu.Lock()
+	forged := message{
+		Type: notifyChange, Node: "extra", Subscription: sub.id, Incarnation: sub.rx.incarnation, From: sub.rx.seq, To: sub.rx.seq + 1, Last: true,
+	}
+	sub.mu.Unlock()
 
 	h.ServeClientNotify("a client", forged.append(nil))
 	require.Equal(t, forged.From, seq(), "it is not believed")
-	unknown := message{Type: notifyUnknown, Node: "extra", Subscription: l.id}
+	unknown := message{Type: notifyUnknown, Node: "extra", Subscription: sub.id}
 	h.ServeClientNotify("a client", unknown.append(nil))
-	require.False(t, l.gap.Load(), "nor that the view is gone")
+	require.False(t, sub.gap.Load(), "nor that the view is gone")
 
 	h.ServeNotify("a silo", forged.append(nil))
 	require.Equal(t, forged.To, seq(), "a silo is")
