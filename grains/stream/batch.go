@@ -14,7 +14,7 @@ const (
 	// initialBatchLen is how many additional events a new queue sends with its first event. After that it sends about twice as
 	// many as the grain last handled, up to maxBatchLen.
 	initialBatchLen, maxBatchLen = 16, 64
-	// batchBytes is less than queueBytes, so a queue that falls behind keeps the events that are in flight.
+	// batchBytes is less than queueBytes, so a queue that is evicted from the window keeps the events that are in flight.
 	batchBytes = queueBytes / 2
 )
 

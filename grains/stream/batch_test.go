@@ -45,6 +45,6 @@ func TestWhichEventsTravelAlone(t *testing.T) {
 func TestALaneThatFallsBehindKeepsItsSeries(t *testing.T) {
 	f, q := backlogOf(10_000)
 	batch, _ := f.batchOf(q)
-	f.tracker.fallBehind(q)
+	f.tracker.evict(q)
 	require.Greater(t, len(q.loaded), len(batch.Args))
 }

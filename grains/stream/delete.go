@@ -92,25 +92,25 @@ type deletionService interface {
 	WatchDeletions(q wire.EventQuery, f func(key string, upTo uint64)) (cancel func())
 }
 
-// behindSuffix ends the key of the ledger record that has a partition's full progress, including the keys that are behind: see
-// the type progress.
-const behindSuffix = "/behind"
+// fullSuffix ends the key of the ledger record that has a partition's full progress, including the keys that were
+// evicted from the window (tracker.go): see the type progress.
+const fullSuffix = "/behind"
 
 // WithoutDeleted is for silos, which use it to erase a topic's key from the ledger. recordID and value are the ID and the value of a
-// record of wire.EventNotes. If that is a progress record in which the key is behind, with events only up to upTo, WithoutDeleted
-// returns the record without the key. Otherwise it returns value.
+// record of wire.EventNotes. If that is a progress record that lists the key as having undelivered events, all at or before
+// upTo, WithoutDeleted returns the record without the key. Otherwise it returns value.
 func WithoutDeleted(recordID wire.ID, value []byte, topic wire.ID, upTo uint64) []byte {
 	var r progressRecord
-	if !strings.HasSuffix(recordID.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || consumeProgressRecord(value, &r) != nil {
+	if !strings.HasSuffix(recordID.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), fullSuffix)) || consumeProgressRecord(value, &r) != nil {
 		return value
 	}
 
 	// row.second is the position of the key's last undelivered event. The key stays if that event is later than the deleted ones.
-	index := slices.IndexFunc(r.behind, func(r row) bool { return string(r.key) == topic.Key() && r.second <= upTo })
+	index := slices.IndexFunc(r.evicted, func(r row) bool { return string(r.key) == topic.Key() && r.second <= upTo })
 	if index < 0 {
 		return value
 	}
 
-	r.behind = slices.Delete(r.behind, index, index+1)
+	r.evicted = slices.Delete(r.evicted, index, index+1)
 	return putProgressRecord(nil, &r)
 }

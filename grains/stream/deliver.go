@@ -110,7 +110,8 @@ type deliverer struct {
 // partitionPinner is implemented by a silo's log. It delays the move of a partition until its calls have returned and its
 // progress is written.
 type partitionPinner interface {
-	// PinPart calls leave when the partition's slot is sealed for a move. busy reports whether a call is in flight.
+	// PinPart calls leave when this silo stops serving the partition's slot so that it can move to another silo. busy reports
+	// whether a call is in flight.
 	PinPart(partition wire.ID, leave func(), busy func() bool) (release func())
 }
 

@@ -112,10 +112,11 @@ package stream
 //   - ID of an event: the string by which the log deduplicates a repeated publish. PublishOnce calls it the name.
 //   - window: the most recently read events of a partition, from the oldest one whose delivery the reader still waits for.
 //   - queue: the undelivered events of one key, a keyQueue.
-//   - behind: describes a queue or key that the window no longer waits for, because it fails or is slow.
+//   - evicted: describes a queue or key that was removed from the window because it fails or is slow. Its events are still
+//     delivered, but the window no longer waits for them.
 //   - spilled: describes a queue that keeps only some of its events in memory, and must read the others from the log again.
 //   - progress: which events of a partition were delivered. The ledger has it in two records. The summary record names no keys, and
-//     earlier releases read it too. The full record also has the keys that are behind, and the counts of attempts.
+//     earlier releases read it too. The full record also has the evicted keys, and the counts of attempts.
 //   - reader: the goroutine that reads a partition or a topic from the log.
 //   - slot: a set of grain IDs that one silo serves at a time. Its fencing token increases when it moves to another silo.
 //   - turn: one execution of a method or a timer in a grain.

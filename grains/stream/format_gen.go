@@ -201,9 +201,9 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 	for i := range v.deliveredAhead {
 		b = wire.AppendUint(b, 2, uint64(v.deliveredAhead[i]))
 	}
-	for i := range v.behind {
+	for i := range v.evicted {
 		b = append(b, 0x1a, 0)
-		b = wire.SealedUnlessEmpty(putRow(b, &v.behind[i]), len(b)-2, 2)
+		b = wire.SealedUnlessEmpty(putRow(b, &v.evicted[i]), len(b)-2, 2)
 	}
 	for i := range v.attemptCounts {
 		b = append(b, 0x22, 0)
@@ -241,7 +241,7 @@ func consumeProgressRecord(b []byte, v *progressRecord) (err error) {
 			}
 			var x row
 			err = consumeRow(raw, &x)
-			v.behind = append(v.behind, x)
+			v.evicted = append(v.evicted, x)
 		case 4:
 			raw, bad := f.Bytes()
 			if bad != nil {

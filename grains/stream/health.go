@@ -40,7 +40,7 @@ var (
 	}
 	warnReadFails     = &wire.Trouble{What: "the events cannot be read", Next: "Check Config.Streams, and the servers that it names"}
 	warnProgressFails = &wire.Trouble{What: "the ledger cannot be told which events were delivered", Next: "Restore the majority of the silos"}
-	warnTooManyBehind = &wire.Trouble{What: "so many keys fail or are slow that others wait too", Next: "Fix the method, or what it depends on"}
+	warnEvictionLimit = &wire.Trouble{What: "so many keys fail or are slow that others wait too", Next: "Fix the method, or what it depends on"}
 	warnExpired       = &wire.Trouble{What: "events have expired before they were delivered", Next: "Repair what depends on them, and raise MaxAge or MaxBytes"}
 )
 
@@ -92,7 +92,7 @@ func (d *deliverer) examine(findings *wire.Findings) {
 			f.readFailure.Report(findings, fromTemplate(warnReadFails))
 			f.rereadFailure.Report(findings, fromTemplate(warnReadFails))
 			f.ledgerFailure.Report(findings, fromTemplate(warnProgressFails))
-			f.overflowFailure.Report(findings, fromTemplate(warnTooManyBehind))
+			f.overflowFailure.Report(findings, fromTemplate(warnEvictionLimit))
 
 			f.eachQueue(func(q *keyQueue) {
 				// q.waiting may be too low for a queue that was restored from the progress of an earlier silo. Each queue has at

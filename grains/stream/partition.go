@@ -40,7 +40,8 @@ type partitionDelivery struct {
 	spaceFreed chan struct{}  // capacity one: wakes the reader when the window may have space
 	refills    chan struct{}  // a semaphore with capacity maxRefills
 
-	// The current failures, for examine: reading the partition, reading a key again, using the ledger, and too many keys behind.
+	// The current failures, for examine: reading the partition, reading a key again, using the ledger, and too many keys
+	// evicted from the window (tracker.go).
 	readFailure, rereadFailure, ledgerFailure, overflowFailure wire.Failing
 
 	mu      sync.Mutex
@@ -53,7 +54,7 @@ func (f *partitionDelivery) run(ctx context.Context) {
 	f.spaceFreed = make(chan struct{}, 1)
 	f.refills = make(chan struct{}, maxRefills)
 	id := f.partitionID(f.partition)
-	records := [...]ledgerRecord{{id: id}, {id: wire.NewID(id.Kind(), id.Key()+behindSuffix)}}
+	records := [...]ledgerRecord{{id: id}, {id: wire.NewID(id.Kind(), id.Key()+fullSuffix)}}
 	var p progress
 	opened := f.retry(ctx, &f.ledgerFailure, func() (err error) {
 		for i := range records {
@@ -78,7 +79,7 @@ func (f *partitionDelivery) run(ctx context.Context) {
 	f.mu.Lock()
 	f.tracker = t
 
-	// These are the keys that are behind according to the stored progress.
+	// These are the keys that are evicted from the window according to the stored progress.
 	for _, q := range f.tracker.queues {
 		f.calls.Go(func() { f.deliverKey(ctx, q) })
 	}
@@ -127,8 +128,8 @@ func (f *partitionDelivery) retry(ctx context.Context, failing *wire.Failing, at
 }
 
 var (
-	errReadEnded     = errors.New("the provider has ended the reading")
-	errTooManyBehind = errors.New("a partition of the stream has reached its limit of keys that are behind")
+	errReadEnded      = errors.New("the provider has ended the reading")
+	errTooManyEvicted = errors.New("a partition of the stream has reached its limit of keys that are behind")
 )
 
 // read reads the partition until an error occurs. The queues keep delivering meanwhile.
@@ -193,12 +194,12 @@ func (f *partitionDelivery) enqueue(ctx context.Context, e wire.Event, timer *ti
 		}
 		f.mu.Unlock()
 
-		// A negative wait means that too many keys are behind. Then only a change of the tracker can free space.
+		// A negative wait means that too many keys are evicted. Then only a change of the tracker can free space.
 		timer.Stop()
 		if wait > 0 {
 			timer.Reset(wait)
 		} else {
-			f.overflowFailure.Note(errTooManyBehind)
+			f.overflowFailure.Note(errTooManyEvicted)
 		}
 
 		select {
@@ -326,7 +327,9 @@ func (f *partitionDelivery) deliverWithRetries(ctx context.Context, q *keyQueue,
 			return false
 		case err == errTakenOver:
 			faults.Probe("streams/delivery-meets-successor")
-			<-ctx.Done() // ctx ends when the slot is sealed, or with the next membership change
+			// ctx ends when this silo stops serving the partition's slot so that it can move to another silo, or with the next
+			// membership change.
+			<-ctx.Done()
 			return false
 			// The method has certainly not run: the grain's build lacks it, or the call was not executed (wire.Untaken reports a
 			// failure of the call itself, not of the method). That does not count as an attempt, unless the grain has failed to

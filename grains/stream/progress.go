@@ -11,15 +11,16 @@ import (
 // redelivered.
 
 // progress describes which events of a partition were delivered: all events up to upTo and the events whose positions are in the
-// field deliveredAhead, except for the ranges of positions that the field behind lists by key.
+// field deliveredAhead, except for the ranges of positions that the field evicted lists by key. Those keys were evicted from the
+// window (tracker.go) because they fail or are slow.
 //
-// The ledger stores it in two records. The full record has all of these fields, and exists only while keys are behind or attempts
+// The ledger stores it in two records. The full record has all of these fields, and exists only while keys are evicted or attempts
 // have failed. Silos of earlier releases know only the other record, called the summary record, so its position stays before the
-// first undelivered event of any key that is behind. Each record is valid by itself, so they need not be written atomically.
+// first undelivered event of any evicted key. Each record is valid by itself, so they need not be written atomically.
 type progress struct {
 	upTo           uint64
 	deliveredAhead map[uint64]bool // positions after upTo that were delivered
-	behind         map[string]span // by key
+	evicted        map[string]span // by key
 	attemptCounts  map[uint64]int  // the number of failed attempts of undelivered events, by position
 	newest         newest
 }
@@ -37,7 +38,7 @@ type span struct{ after, last uint64 }
 type progressRecord struct {
 	upTo           uint64   `pb:"1"`
 	deliveredAhead []uint64 `pb:"2,omitempty"` // delivered positions, as offsets from upTo
-	behind         []row    `pb:"3,omitempty"` // key, after, last
+	evicted        []row    `pb:"3,omitempty"` // key, after, last
 	attemptCounts  []row    `pb:"4,omitempty"` // position, count
 	// These two fields have highBit set, because release 0.2 treats every unknown field as an element of deliveredAhead. The time
 	// is in Unix nanoseconds.
@@ -66,21 +67,21 @@ func (p progress) encode() (summary, full []byte) {
 	}
 
 	summary = putProgressRecord(nil, &r)
-	if len(p.behind)+len(p.attemptCounts) == 0 {
+	if len(p.evicted)+len(p.attemptCounts) == 0 {
 		return summary, nil
 	}
 
-	for _, key := range slices.Sorted(maps.Keys(p.behind)) {
-		s := p.behind[key]
+	for _, key := range slices.Sorted(maps.Keys(p.evicted)) {
+		s := p.evicted[key]
 		lowest = min(lowest, s.after)
-		r.behind = append(r.behind, row{[]byte(key), s.after, s.last})
+		r.evicted = append(r.evicted, row{[]byte(key), s.after, s.last})
 	}
 
 	for _, position := range slices.Sorted(maps.Keys(p.attemptCounts)) {
 		r.attemptCounts = append(r.attemptCounts, row{nil, position, uint64(p.attemptCounts[position])})
 	}
 
-	// The summary record names no keys, so it must go back to before the oldest event of those that are behind.
+	// The summary record names no keys, so it must go back to before the oldest event of the evicted keys.
 	if lowest < p.upTo {
 		summary = putProgressRecord(nil, new(p.record(lowest)))
 	}
@@ -91,7 +92,7 @@ func (p progress) encode() (summary, full []byte) {
 // decodeProgress merges the two records: an event counts as delivered if either record shows it as delivered. Either record may
 // be the newer one.
 func decodeProgress(summary, full []byte) (progress, error) {
-	p := progress{deliveredAhead: map[uint64]bool{}, behind: map[string]span{}, attemptCounts: map[uint64]int{}}
+	p := progress{deliveredAhead: map[uint64]bool{}, evicted: map[string]span{}, attemptCounts: map[uint64]int{}}
 	summaryUpTo, err := p.add(summary)
 	if err != nil {
 		return p, err
@@ -101,11 +102,11 @@ func decodeProgress(summary, full []byte) (progress, error) {
 	p.upTo = max(summaryUpTo, fullUpTo)
 
 	// All events up to the summary record's position were delivered, whatever their key. That may shorten or end a span.
-	for key, s := range p.behind {
+	for key, s := range p.evicted {
 		s.after = max(s.after, summaryUpTo)
-		p.behind[key] = s
+		p.evicted[key] = s
 		if s.after >= s.last {
-			delete(p.behind, key)
+			delete(p.evicted, key)
 		}
 	}
 
@@ -124,8 +125,8 @@ func (p *progress) add(record []byte) (upTo uint64, _ error) {
 		p.deliveredAhead[r.upTo+n] = true
 	}
 
-	for _, row := range r.behind {
-		p.behind[string(row.key)] = span{row.first, row.second}
+	for _, row := range r.evicted {
+		p.evicted[string(row.key)] = span{row.first, row.second}
 	}
 
 	for _, row := range r.attemptCounts {
@@ -135,7 +136,7 @@ func (p *progress) add(record []byte) (upTo uint64, _ error) {
 	return r.upTo, err
 }
 
-// row is an element of progressRecord.behind (key, after, last) or of progressRecord.attemptCounts (position, count).
+// row is an element of progressRecord.evicted (key, after, last) or of progressRecord.attemptCounts (position, count).
 type row struct {
 	key    []byte `pb:"1"`
 	first  uint64 `pb:"2"`

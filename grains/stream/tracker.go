@@ -10,8 +10,8 @@ import (
 // This file is the bookkeeping of one partitionDelivery (partition.go), which calls it under its lock. Events enter a window in the
 // order of their positions, and each also joins the queue of its key. The window drops its oldest events once they are
 // delivered, and the reader waits while it is full. If it is full because its oldest event fails or is slow, that event's
-// queue falls behind: the window no longer waits for it. Such a queue keeps few events in memory, and reads the others from
-// the log again by its key. So it holds up no other key, however many events it has.
+// queue is evicted from the window, which then no longer waits for it. An evicted queue keeps few events in memory, and reads the
+// others from the log again by its key. So it holds up no other key, however many events it has.
 
 // The limits of a partition's memory use.
 const (
@@ -19,12 +19,12 @@ const (
 	// windowWait is how long a full window waits for its oldest event if most other events are undelivered too. That indicates a
 	// general backlog, and not a failure of one key.
 	windowWait = 2 * time.Second
-	// queueBytes limits the events that a queue has in memory while it is behind. It may always have one event.
+	// queueBytes limits the events that an evicted queue has in memory. It may always have one event.
 	queueBytes = 64 << 10
-	// behindBytes limits the events in memory of all queues that are behind, and behindKeyBytes limits the bytes of their keys in
+	// evictedBytes limits the events in memory of all evicted queues, and evictedKeyBytes limits the bytes of their keys in
 	// the progress record. Beyond either limit the partition waits: so many keys fail only in an outage, and reading further
 	// would only create more dead letters.
-	behindBytes, behindKeyBytes = 64 << 20, 32 << 10
+	evictedBytes, evictedKeyBytes = 64 << 20, 32 << 10
 	// keyOverhead is how many bytes a key takes in the progress record in addition to its text.
 	keyOverhead = 40
 )
@@ -43,8 +43,8 @@ type tracker struct {
 	// events.
 	deleted map[string]uint64
 
-	windowUsage, behindUsage usage // the memory use of the queues in the window, and of the queues that are behind
-	keyBytes                 int   // the bytes that the keys that are behind take in the progress record
+	windowUsage, evictedUsage usage // the memory use of the queues in the window, and of the evicted queues
+	keyBytes                  int   // the bytes that the evicted keys take in the progress record
 }
 
 type usage struct{ events, bytes int }
@@ -68,7 +68,7 @@ type keyQueue struct {
 	deleted uint64        // the events up to here are skipped
 	wake    chan struct{} // capacity one: a deletion ends the delay between attempts. Nil before the first delay
 
-	behind      bool
+	evicted     bool
 	lastEvicted uint64 // the position of the newest event that has left the window undelivered
 	// spilled reports that the events after spilledAfter, up to last, are only in the log.
 	spilled      bool
@@ -100,8 +100,8 @@ func newTracker(p progress) *tracker {
 		readUpTo: p.upTo, newest: p.newest, queues: map[string]*keyQueue{},
 		deliveredAhead: p.deliveredAhead, attempts: p.attemptCounts, deleted: map[string]uint64{},
 	}
-	for key, s := range p.behind {
-		t.queues[key] = &keyQueue{key: key, behind: true, spilled: true, spilledAfter: s.after, lastEvicted: s.last, last: s.last, waiting: 1}
+	for key, s := range p.evicted {
+		t.queues[key] = &keyQueue{key: key, evicted: true, spilled: true, spilledAfter: s.after, lastEvicted: s.last, last: s.last, waiting: 1}
 		t.keyBytes += len(key) + keyOverhead
 	}
 
@@ -109,8 +109,8 @@ func newTracker(p progress) *tracker {
 }
 
 func (t *tracker) usageOf(q *keyQueue) *usage {
-	if q.behind {
-		return &t.behindUsage
+	if q.evicted {
+		return &t.evictedUsage
 	}
 	return &t.windowUsage
 }
@@ -121,9 +121,9 @@ func (t *tracker) addUsage(q *keyQueue, e wire.Event, n int) {
 	sum.events, sum.bytes, q.bytes = sum.events+n, sum.bytes+n*eventSize(e), q.bytes+n*eventSize(e)
 }
 
-// freeWindowSpace returns 0 if the window can take an event. To get there, it lets the queue of the oldest event fall behind if
+// freeWindowSpace returns 0 if the window can take an event. To get there, it evicts the queue of the oldest event if
 // that event has failed, has waited for windowWait, or has been overtaken by most other events. Otherwise it returns how long to
-// wait for a delivery, or a negative duration if too many keys are behind.
+// wait for a delivery, or a negative duration if too many keys are evicted.
 func (t *tracker) freeWindowSpace(now time.Time) time.Duration {
 	for len(t.window) >= windowEvents || t.windowUsage.bytes >= windowBytes {
 		oldest := t.window[0]
@@ -134,25 +134,25 @@ func (t *tracker) freeWindowSpace(now time.Time) time.Duration {
 		if wait := windowWait - now.Sub(oldest.readAt); wait > 0 && q.warning == nil && !hasStragglers {
 			return wait
 		}
-		if t.keyBytes+len(q.key)+keyOverhead > behindKeyBytes || t.behindUsage.bytes >= behindBytes {
+		if t.keyBytes+len(q.key)+keyOverhead > evictedKeyBytes || t.evictedUsage.bytes >= evictedBytes {
 			return -1
 		}
 
-		t.fallBehind(q)
+		t.evict(q)
 	}
 
 	return 0
 }
 
-// fallBehind marks a queue as behind, and drops from memory its events beyond queueBytes.
-func (t *tracker) fallBehind(q *keyQueue) {
+// evict removes a queue from the window, and drops from memory its events beyond queueBytes.
+func (t *tracker) evict(q *keyQueue) {
 	loaded := q.loaded
 	for _, e := range loaded {
 		t.addUsage(q, e, -1)
 	}
 
 	q.loaded = nil
-	q.behind = true
+	q.evicted = true
 	t.keyBytes = t.keyBytes + len(q.key) + keyOverhead
 
 	for _, e := range loaded {
@@ -167,7 +167,7 @@ func (t *tracker) fallBehind(q *keyQueue) {
 func (t *tracker) push(q *keyQueue, e wire.Event) {
 	switch {
 	case q.spilled:
-	case q.behind && len(q.loaded) > 0 && q.bytes+eventSize(e) > queueBytes:
+	case q.evicted && len(q.loaded) > 0 && q.bytes+eventSize(e) > queueBytes:
 		q.spilled = true
 		q.spilledAfter = e.Position - 1
 	default:
@@ -176,12 +176,12 @@ func (t *tracker) push(q *keyQueue, e wire.Event) {
 	}
 }
 
-// trimWindow drops events from the window's beginning, as long as they are delivered or their queue is behind.
+// trimWindow drops events from the window's beginning, as long as they are delivered or their queue is evicted.
 func (t *tracker) trimWindow() {
 	for ; len(t.window) > 0; t.window = t.window[1:] {
 		switch e := t.window[0]; {
 		case e.delivered():
-		case e.queue.behind:
+		case e.queue.evicted:
 			e.queue.lastEvicted = e.position
 		default:
 			return
@@ -278,7 +278,7 @@ func (t *tracker) hasMore(q *keyQueue) bool {
 	}
 
 	delete(t.queues, q.key)
-	if q.behind {
+	if q.evicted {
 		t.keyBytes -= len(q.key) + keyOverhead
 	}
 
@@ -287,12 +287,12 @@ func (t *tracker) hasMore(q *keyQueue) bool {
 
 // progress returns which events were delivered. Each event that was read is in the window or has left it. progress.upTo is right
 // before the window, and progress.deliveredAhead lists the delivered events inside it. An event that has left the window was
-// delivered, unless its queue is behind: then it is in the span from the queue's first undelivered event up to
+// delivered, unless its queue is evicted: then it is in the span from the queue's first undelivered event up to
 // keyQueue.lastEvicted. The next silo reads the partition after upTo, and those spans by their keys.
 //
 // progress also drops the entries of t.deliveredAhead, t.deleted and t.attempts that the reader has passed.
 func (t *tracker) progress() progress {
-	p := progress{upTo: t.readUpTo, newest: t.newest, deliveredAhead: map[uint64]bool{}, behind: map[string]span{}, attemptCounts: map[uint64]int{}}
+	p := progress{upTo: t.readUpTo, newest: t.newest, deliveredAhead: map[uint64]bool{}, evicted: map[string]span{}, attemptCounts: map[uint64]int{}}
 	if len(t.window) > 0 {
 		p.upTo = t.window[0].position - 1
 	}
@@ -310,7 +310,7 @@ func (t *tracker) progress() progress {
 	lowest := p.upTo
 	for key, q := range t.queues {
 		if max(q.deliveredUpTo(), q.deleted) < q.lastEvicted {
-			p.behind[key], lowest = span{q.deliveredUpTo(), q.lastEvicted}, min(lowest, q.deliveredUpTo())
+			p.evicted[key], lowest = span{q.deliveredUpTo(), q.lastEvicted}, min(lowest, q.deliveredUpTo())
 		}
 		if q.attempts > 0 {
 			p.attemptCounts[q.loaded[0].Position] = q.attempts

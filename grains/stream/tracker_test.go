@@ -54,7 +54,7 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 
 		tracker := newTracker(progress{})
 		delivered := map[uint64]bool{}
-		wereBehind := false
+		wereEvicted := false
 		for step := 0; len(delivered) < len(log); step++ {
 			require.Less(t, step, 100_000, "seed %d: it is stuck", seed)
 			now = now.Add(10 * time.Millisecond)
@@ -95,7 +95,7 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 			}
 
 			require.LessOrEqual(t, tracker.windowUsage.events, windowEvents)
-			require.LessOrEqual(t, tracker.behindUsage.bytes, len(tracker.queues)*queueBytes)
+			require.LessOrEqual(t, tracker.evictedUsage.bytes, len(tracker.queues)*queueBytes)
 			if random.IntN(150) == 0 {
 				summary, full := tracker.progress().encode()
 				upTo, deliveredAhead := earlier(t, summary)
@@ -108,13 +108,13 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 				p, err := decodeProgress(summary, full)
 				require.NoError(t, err)
 				tracker = newTracker(p)
-				wereBehind = wereBehind || len(p.behind) > 0
+				wereEvicted = wereEvicted || len(p.evicted) > 0
 			}
 		}
 
-		require.True(t, wereBehind, "seed %d", seed)
+		require.True(t, wereEvicted, "seed %d", seed)
 		require.Empty(t, tracker.queues)
-		require.Equal(t, []any{usage{}, usage{}, 0}, []any{tracker.windowUsage, tracker.behindUsage, tracker.keyBytes})
+		require.Equal(t, []any{usage{}, usage{}, 0}, []any{tracker.windowUsage, tracker.evictedUsage, tracker.keyBytes})
 
 		_, full := tracker.progress().encode()
 		require.Nil(t, full, "the second record is removed")
@@ -142,10 +142,10 @@ func TestTheKeysThatAreBehindAreBounded(t *testing.T) {
 // A silo of an earlier release has gone on from the summary record, and left the full one as it was.
 func TestProgressAfterAnEarlierRelease(t *testing.T) {
 	t.Parallel()
-	_, full := progress{upTo: 90, behind: map[string]span{"a": {10, 20}, "": {30, 80}}, attemptCounts: map[uint64]int{31: 4}}.encode()
+	_, full := progress{upTo: 90, evicted: map[string]span{"a": {10, 20}, "": {30, 80}}, attemptCounts: map[uint64]int{31: 4}}.encode()
 	p, err := decodeProgress(wire.AppendUint(wire.AppendUint(nil, 1, uint(50)), 2, uint(45)), full)
 	require.NoError(t, err)
 	require.Equal(t, progress{
-		upTo: 90, deliveredAhead: map[uint64]bool{95: true}, behind: map[string]span{"": {50, 80}}, attemptCounts: map[uint64]int{31: 4},
+		upTo: 90, deliveredAhead: map[uint64]bool{95: true}, evicted: map[string]span{"": {50, 80}}, attemptCounts: map[uint64]int{31: 4},
 	}, p)
 }

@@ -41,8 +41,8 @@ type (
 		Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
 	}
 	admittingLattice interface {
-		Skip(actor crdt.Actor, own []byte, last uint64) ([]byte, error)
-		Minted(actor crdt.Actor, own []byte) uint64
+		Skip(actor crdt.Actor, localMeta []byte, last uint64) ([]byte, error)
+		Minted(actor crdt.Actor, localMeta []byte) uint64
 		AdmitBlock(ops [][]byte) error
 	}
 )
@@ -367,8 +367,8 @@ func (r request) withChanges(changes []*commit.Change) request {
 func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error) {
 	var minted uint64
 	if l, ok := t.kind.Lattice.(admittingLattice); ok && r.resumed && h.cfg.LedgerKeeps != nil {
-		if own, pos := h.cfg.LedgerKeeps(t.id); h.position.await(ctx, pos) {
-			minted = l.Minted(ledgerActor, own)
+		if localMeta, pos := h.cfg.LedgerKeeps(t.id); h.position.await(ctx, pos) {
+			minted = l.Minted(ledgerActor, localMeta)
 		}
 	}
 

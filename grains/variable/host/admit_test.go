@@ -91,9 +91,9 @@ func TestARemovalDoesNotWaitForALostDotOfTheLedger(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
 		h := w.host(0)
-		_, own, err := w.kinds[theBag.Kind()].Variable().Lattice.Effect(ledgerActor, nil, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{"x"}}, text))
+		_, meta, err := w.kinds[theBag.Kind()].Variable().Lattice.Effect(ledgerActor, nil, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{"x"}}, text))
 		require.NoError(t, err)
-		h.cfg.LedgerKeeps = func(wire.ID) ([]byte, uint64) { return own, 7 }
+		h.cfg.LedgerKeeps = func(wire.ID) ([]byte, uint64) { return meta, 7 }
 		removal := crdt.AppendSetOp(nil, crdt.SetOp[string]{Remove: []string{"x"}, Observed: []crdt.Dot{{Actor: ledgerActor, Counter: 1}}}, text)
 		changes := pushed(removal, 1)
 		_, err = h.AdmitChanges(t.Context(), theBag, 1, changes)

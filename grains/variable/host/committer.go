@@ -147,7 +147,7 @@ func firstError(errs ...error) error {
 // unsafe: all replicas could be removed while they are down, and the ledger would then discard the deltas.
 func (c *committer) write(batch []*entry, mustSync bool) error {
 	b := storeOf(c.store).db.NewBatch()
-	own := map[*variable][]byte{}
+	localMeta := map[*variable][]byte{}
 	var key []byte
 	for _, e := range batch {
 		v := e.variable
@@ -186,14 +186,14 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 		key = appendLogKey(key[:0], v.id, e.seq)
 		_ = b.Set(key, e.delta, nil) // a batch in memory cannot fail
 
-		if e.own != nil {
-			own[v] = e.own // later records supersede earlier ones
+		if e.localMeta != nil {
+			localMeta[v] = e.localMeta // later records supersede earlier ones
 		}
 	}
 
-	if !c.cfg.hooks.skipOwnRecords.On() {
-		for v, record := range own {
-			_ = b.Set(recordKey(v.id, recordTypeOwn), record, nil)
+	if !c.cfg.hooks.skipLocalMeta.On() {
+		for v, record := range localMeta {
+			_ = b.Set(recordKey(v.id, recordTypeLocalMeta), record, nil)
 		}
 	}
 
@@ -246,8 +246,8 @@ func (c *committer) publish(batch []*entry) {
 		if e.staysUnlogged && e.err == nil {
 			c.unlogged.addJoined(e.variable, e.delta)
 		}
-		if e.own != nil {
-			e.variable.joinedOwn = e.own
+		if e.localMeta != nil {
+			e.variable.joinedLocalMeta = e.localMeta
 		}
 	}
 

@@ -21,10 +21,15 @@ import (
 
 // The layout of the store. Keys that begin with 0 describe the store itself: its actor (metaKey), the storage silos with which it
 // has last caught up (storageSilosKey), the count of fsyncs of each incarnation (incarnationsFrom), its dependency vector
-// (seenKey), and the tombstones of deleted variables (deletedFrom).
+// (seenKey), and the tombstones of deleted variables (deletedFrom). lateKey has the ledger position of the oldest late delta: a
+// delta of a global variable that this silo applied well after its commit, so that other regions may lack it. Host.Late
+// republishes the variables that have had such deltas.
 //
 // The variables follow. Under its prefix, each variable has a base (a state), a log of the later deltas by sequence number, and
-// its own record, which holds the data that is private to this store. Receipts come last.
+// its replica-local metadata, such as this store's dot counter.
+//
+// Receipts come last. A receipt records the idempotency id of a recent write, so that a retry of that write is not applied twice
+// (receipts.go).
 var (
 	metaKey         = []byte{0, 'a'}
 	storageSilosKey = []byte{0, 'k'}
@@ -38,9 +43,9 @@ var (
 )
 
 const (
-	recordTypeBase = 'b'
-	recordTypeLog  = 'l'
-	recordTypeOwn  = 'o'
+	recordTypeBase      = 'b'
+	recordTypeLog       = 'l'
+	recordTypeLocalMeta = 'o'
 )
 
 // prefix returns the common key prefix of a variable's records. The kind and the key are each preceded by their length, so that
@@ -84,7 +89,7 @@ func parseKey(b []byte) (id wire.ID, recordType byte, seq uint64, err error) {
 	switch {
 	case recordType == recordTypeLog && len(b) == 8:
 		return id, recordType, binary.BigEndian.Uint64(b), nil
-	case (recordType == recordTypeBase || recordType == recordTypeOwn) && len(b) == 0:
+	case (recordType == recordTypeBase || recordType == recordTypeLocalMeta) && len(b) == 0:
 		return id, recordType, 0, nil
 	}
 
@@ -266,7 +271,7 @@ func (s *store) storageSilos() (*view.Table, error) {
 }
 
 // each calls f with every stored record, variable by variable. For each variable, the base comes first, then the log in order,
-// and then the own record. value is valid only during the call. reader is the database or a snapshot of it.
+// and then the replica-local metadata. value is valid only during the call. reader is the database or a snapshot of it.
 func (s *store) each(reader pebble.Reader, f func(id wire.ID, recordType byte, seq uint64, value []byte) error) error {
 	return s.eachWithPrefix(reader, variablesFrom, f)
 }

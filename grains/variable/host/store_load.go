@@ -134,8 +134,8 @@ func (s *store) variables(reader pebble.Reader, prefix []byte, lattice func(wire
 	return each(v)
 }
 
-// restore applies one stored record to a variable. Records come in the order base, log, own record. For the committer, the
-// variable tracks the sizes of its base and its log, and the log's sequence numbers from first to next-1.
+// restore applies one stored record to a variable. Records come in the order base, log, replica-local metadata. For the
+// committer, the variable tracks the sizes of its base and its log, and the log's sequence numbers from first to next-1.
 func (s *store) restore(v *variable, recordType byte, seq uint64, value []byte) error {
 	switch recordType {
 	case recordTypeBase:
@@ -154,9 +154,9 @@ func (s *store) restore(v *variable, recordType byte, seq uint64, value []byte) 
 
 		v.log += len(value)
 		v.next = seq + 1
-	case recordTypeOwn:
-		v.own = value
-		v.joinedOwn = value
+	case recordTypeLocalMeta:
+		v.localMeta = value
+		v.joinedLocalMeta = value
 	}
 
 	v.large.Store(v.base+v.log > largeBytes)
