@@ -129,7 +129,7 @@ func (f *partitionDelivery) retry(ctx context.Context, failing *wire.Failing, at
 
 var (
 	errReadEnded      = errors.New("the provider has ended the reading")
-	errTooManyEvicted = errors.New("a partition of the stream has reached its limit of keys that are behind")
+	errTooManyEvicted = errors.New("a partition of the stream has reached its limit of keys that fail or are slow")
 )
 
 // read reads the partition until an error occurs. The queues keep delivering meanwhile.
