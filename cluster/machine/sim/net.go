@@ -47,7 +47,7 @@ func (s *Sim[M]) Mend(a, b machine.NodeID) {
 		}
 	}
 
-	s.trace.add(traceEntry[M]{at: s.now, action: "reconnect", from: a, to: b})
+	s.trace.add(traceEntry[M]{at: s.now, action: "mend", from: a, to: b})
 }
 
 // Partition cuts every link between nodes of different groups; the nodes that are not listed form one more group. It replaces the
