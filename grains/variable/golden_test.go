@@ -13,8 +13,8 @@ import (
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 
-	decodetest.Golden(t, "QuestionCall", readCode.encode, consumeReadRequest)
-	decodetest.Golden(t, "QuestionCall/record", putReadRequest, consumeReadRequest)
+	decodetest.Golden(t, "ReadRequest", readCode.encode, consumeReadRequest)
+	decodetest.Golden(t, "ReadRequest/record", putReadRequest, consumeReadRequest)
 	counters := wire.Codec[*crdt.GCounter]{Append: func(b []byte, c *crdt.GCounter) []byte { return c.Append(b) }, Decode: crdt.DecodeGCounter}
 	decodetest.Golden(t, "StoredOwnRecord", func(next uint16) []byte {
 		part := crdt.NewGCounter()

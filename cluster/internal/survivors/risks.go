@@ -42,7 +42,7 @@ func (r *Report) Risks() []string {
 
 	for _, survivor := range r.Survivors {
 		if survivor.Removed {
-			add("The silo of %s had been removed from the cluster. Its data may be old, and it may have handed its variables over to other silos.", survivor.Dir)
+			add("The silo of %s had been removed from the cluster. Its data may be old, and it may have handed its variables over.", survivor.Dir)
 		}
 	}
 
