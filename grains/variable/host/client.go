@@ -334,6 +334,11 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, caus
 
 	storageSilos := v.Keepers()
 	r := request{op: opKeys, kind: family, applied: c.recent.positionOfFamily(family), guarantees: guarantees{required: cause}}
+	if cause > 0 { // The check below relies on the replicas of this view: see viewRange.
+		r.before = v.Number
+		r.after = v.Number
+	}
+
 	if k.Global {
 		r.stamps = wire.ConsistencyOf(ctx).Session.RegionStamps()
 	}

@@ -82,3 +82,38 @@ func TestWorkListsNoKeysWhileAllEarlierReplicasOfOneMayBeDown(t *testing.T) {
 		require.Equal(t, []string{"k"}, keys)
 	})
 }
+
+// The lister counts the lagging silo as a replica of every key. In its own view, that silo is no replica of this one.
+func TestWorkListsNoKeysFromASiloWithOtherReplicasInItsView(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		id := wire.NewID("test.Bags", "k")
+		nodes := w.nodesInOrder(id)
+		lister, laggingViews := w.host(nodes[1]), w.ownViews(nodes[2])
+		w.setState(nodes[2], view.Active, false) // A silo keeps all deltas until a view has its new incarnation.
+		laggingViews.Set(w.views.Current())
+		time.Sleep(2 * replacedViewTTL)
+
+		for _, node := range nodes {
+			w.host(node).ApplyMark(w.views.Current().Number)
+		}
+
+		w.commitAdd("a", id)
+		time.Sleep(time.Second)
+		require.Empty(t, w.host(nodes[2]).Hashes(id.Kind()))
+
+		w.setState(nodes[0], view.Dead, false)
+		time.Sleep(time.Second)
+
+		lister.SetLeaderPosition(func(context.Context) (uint64, error) { return 1, nil })
+		work := wire.WithCause(t.Context(), 1)
+		keys, err := lister.Keys(work, id.Kind())
+		require.ErrorIs(t, err, wire.ErrNotExecuted, "the keys are %q", keys)
+
+		laggingViews.Set(w.views.Current())
+		time.Sleep(5 * time.Second)
+		keys, err = lister.Keys(work, id.Kind())
+		require.NoError(t, err)
+		require.Equal(t, []string{id.Key()}, keys)
+	})
+}

@@ -106,10 +106,15 @@ func (h *history) mayBeReleased(silo view.Member, index int) bool {
 }
 
 // mayLackCommits is the counterpart of hasCommits for a listing, which cannot ask about single variables. It reports whether all
-// earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet.
-func (ls *lister) mayLackCommits(kind string) bool {
+// earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet. That
+// covers only the variables of which this silo is a replica, so it also reports true if the requester may see other replicas.
+func (ls *lister) mayLackCommits(r request) bool {
 	placement := ls.placement.Load()
-	k := ls.cfg.Kinds[kind].Variable()
+	if !placement.sharesEpoch(r) {
+		return true
+	}
+
+	k := ls.cfg.Kinds[r.kind].Variable()
 	epochHistory := placement.history
 	if k == nil || epochHistory.canIgnoreEarlierEpochs() {
 		return false

@@ -48,14 +48,18 @@ func (v viewRange) encode(r request) []byte {
 // checkEpoch refuses a request that is made for a level, unless the coordinator's epoch shares a view with the current epoch
 // here.
 func (p *placement) checkEpoch(r request) error {
-	if r.after == 0 || r.op != opCompareHash && r.op != opSendDelta && r.op != opDiffer {
-		return nil
-	}
-	if e := p.history.current(); r.after < e.first || r.before > e.last.Number {
+	isForLevel := r.op == opCompareHash || r.op == opSendDelta || r.op == opDiffer
+	if isForLevel && !p.sharesEpoch(r) {
 		return errOtherEpoch
 	}
 
 	return nil
+}
+
+// sharesEpoch reports whether the viewRange of a request is zero, or shares a view with the current epoch here.
+func (p *placement) sharesEpoch(r request) bool {
+	e := p.history.current()
+	return r.after == 0 || r.after >= e.first && r.before <= e.last.Number
 }
 
 // checkStarted fails while the membership log is replayed, and the view is from an earlier epoch than the stored history.
