@@ -106,6 +106,8 @@
 //
 //   - The device cannot fetch a variable of which it has a copy, or a new key of a range. The delay begins with the next group,
 //     and also applies to Flush of changes to these variables.
+//   - All silos that kept a variable are down. The silos that have replaced them may lack groups, so the variable cannot be
+//     fetched, and no range of its family can be listed, until one of those silos returns, or they are removed.
 //   - A change of the device is pending, and others have changed its variable. The same delay applies, because the silos' state
 //     may contain that change.
 //   - New keys appear in a range faster than the device fetches them. The delay lasts until there is a pause.

@@ -278,7 +278,8 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, encodedMarker
 		h.dropUnheld(id)
 	}()
 
-	state, err = o.readState(ctx, variablehost.Comparison{Variable: id, After: position})
+	grouped, _ := h.advanceCut()
+	state, err = o.readState(requireGroups(ctx, grouped, id), variablehost.Comparison{Variable: id, After: position})
 	if err != nil {
 		return nil, nil, err
 	}

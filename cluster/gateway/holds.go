@@ -431,13 +431,14 @@ func (d *deviceSession) serveVariable(f *device.Fetch, w device.Want, decision e
 
 	// The silo also forwards the ledger's deltas to devices itself (holds_cut.go), so far up to the position forwardedPos. This hold
 	// may have missed them, so the replica must have applied them.
-	_, forwardedPos := h.advanceCut()
+	grouped, forwardedPos := h.advanceCut()
+	fetchCtx := requireGroups(ctx, grouped, id)
 	c := variablehost.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, forwardedPos)}
 	if w.Summarise {
 		c.Summary = summary
 	}
 
-	chunks, err := h.interests.Lacks(ctx, c)
+	chunks, err := h.interests.Lacks(fetchCtx, c)
 	// A large variable waits for d.largeMu, and for a token from the principal's semaphore and one from the silo's. Then the
 	// replica is asked again.
 	if errors.Is(err, variablehost.ErrLarge) {
@@ -453,7 +454,7 @@ func (d *deviceSession) serveVariable(f *device.Fetch, w device.Want, decision e
 		}
 
 		c.Large = true
-		chunks, err = h.interests.Lacks(ctx, c)
+		chunks, err = h.interests.Lacks(fetchCtx, c)
 		defer d.requireProgress()()
 	} else if err == nil { // Small variables count as memory. The tokens of Holds.largeTokens limit the large ones.
 		size := 0

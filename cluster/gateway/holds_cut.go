@@ -99,6 +99,17 @@ func (h *Holds) advanceCut() (grouped device.Kinds, pos uint64) {
 	return h.cuts.current.Grouped, h.cuts.pos
 }
 
+// requireGroups returns the context for fetching a variable or listing a prefix. If groups change that kind, the silos that
+// answer must have every commit up to their position of the ledger. A new replica lacks the earlier commits until it has reached
+// an earlier replica, so a device would show those groups without this variable's part.
+func requireGroups(ctx context.Context, grouped device.Kinds, id wire.ID) context.Context {
+	if !grouped.Has(id) {
+		return ctx
+	}
+
+	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
+}
+
 // advanceCutLocked is advanceCut for a caller that holds the lock.
 func (h *Holds) advanceCutLocked() {
 	c := &h.cuts

@@ -287,8 +287,9 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 	// The silo has forwarded the ledger's deltas up to the position forwardedPos (holds_cut.go), perhaps before resume. So only silos
 	// that have applied them may answer. For a type whose state remembers removals, such as RWSet, the list has the emptied keys
 	// too.
-	_, forwardedPos := d.holds.advanceCut()
-	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, forwardedPos, device.KeepsRemovals(k.Lattice.New()))
+	grouped, forwardedPos := d.holds.advanceCut()
+	listCtx := requireGroups(ctx, grouped, f.Prefix)
+	keys, err := d.holds.interests.KeysUnder(listCtx, f.Prefix, maxHeld, forwardedPos, device.KeepsRemovals(k.Lattice.New()))
 	if err == nil {
 		_, err = d.completeGroups(f.Prefix) // a group may have emptied a key
 	}

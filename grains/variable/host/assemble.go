@@ -92,7 +92,7 @@ func assemble(config Config, store storeRef, caughtUpView *view.Table, epochHist
 	h.lister = &lister{cfg: cfg, placement: h.placement, table: h.table, position: h.position, remote: h.remote, handover: h.handover}
 	h.subscribers = &subscribers{
 		cfg: cfg, lifetime: h.lifetime, table: h.table, progress: h.progress, position: h.position,
-		watchers: h.watchers, placer: h.placer, lister: h.lister,
+		watchers: h.watchers, placer: h.placer, lister: h.lister, fetchCommitted: h.fetchCommitted,
 	}
 	return h
 }

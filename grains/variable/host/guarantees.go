@@ -23,7 +23,7 @@ type guarantees struct {
 	once    string       // the idempotency id of a write that may be retried
 	again   bool         // this attempt is a retry
 
-	// validated is set if a transaction relies on the ledger position that the read reports, so the state must include every
+	// validated is set if a transaction or a device relies on the replica's ledger position, so the state must include every
 	// commit up to that position (ledger_committed.go). Earlier releases ignore it.
 	validated bool
 

@@ -127,6 +127,9 @@ type Comparison struct {
 // Lacks returns, in chunks, the changes that a state lacks, and begins an interest in the variable. It returns ErrLarge if the
 // variable is too large to compare. If the source has not applied c.After, an interest that other devices rely on stays in place,
 // and the caller retries later.
+//
+// If the consistency of ctx is Validated, the source must also have every commit up to c.After, including those from before it
+// became a replica (ledger_committed.go).
 func (in *Interests) Lacks(ctx context.Context, c Comparison) (chunks [][]byte, err error) {
 	h := in.host
 	id := c.Variable
@@ -224,11 +227,12 @@ func (s *source) await(ctx context.Context) error {
 func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest, c Comparison) (chunks [][]byte, err error) {
 	h := in.host
 	s := i.source
+	validated := wire.ConsistencyOf(ctx).Validated
 	switch err := s.await(ctx); {
 	case err != nil:
 		return nil, err
 	case s.silo == h.cfg.Self:
-		return h.subscribers.missingChanges(ctx, k, c)
+		return h.subscribers.missingChanges(ctx, k, c, validated)
 	}
 
 	client := h.remote
@@ -252,6 +256,7 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 		from:    i.serial,
 	}
 
+	r.validated = validated
 	r.summarise = c.Summary != nil
 	if len(c.Digest) > largeBytes && !c.Large {
 		return nil, ErrLarge

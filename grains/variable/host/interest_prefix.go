@@ -129,14 +129,16 @@ var errNoMembership = fmt.Errorf("the silo does not know the membership yet: %w"
 // answer.
 //
 // The error is a wire.ErrTooLarge if there are more than maxKeys keys. KeysUnder also fails if the silos that did not answer
-// could be all replicas of some key.
+// could be all replicas of some key. If the consistency of ctx is Validated, the list reflects every commit up to after, so
+// KeysUnder also fails if they could be all earlier replicas of some key.
 func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int, after uint64, emptied bool) (keys []string, _ error) {
 	k, err := kindOf(in.host.cfg.Kinds, prefix.Kind())
 	if err != nil {
 		return nil, err
 	}
 
-	v := in.host.placement.Load().view
+	placement := in.host.placement.Load()
+	v := placement.view
 	if v == nil {
 		return nil, errNoMembership
 	}
@@ -149,6 +151,35 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 	in.prefixes.Put(prefix, in.serial)
 	in.mu.Unlock()
 
+	r.validated = wire.ConsistencyOf(ctx).Validated
+	if r.validated { // The checks below rely on the replicas of this view: see viewRange.
+		r.before = min(placement.history.current().first, v.Number)
+		r.after = v.Number
+	}
+
+	keys, unavailable, err := in.keysAtAll(ctx, v, k, r)
+
+	// If every store has answered, one of them has each commit. Otherwise a silo counts as a replica only if it has fetched the
+	// commits of the earlier replicas. That is not required at first, because it can take long after a silo has joined.
+	allStoresAnswered := err == nil && len(in.host.cfg.storesWithData(v)) == len(v.Keepers())
+	if r.validated && !allStoresAnswered {
+		r.required = after
+		keys, unavailable, err = in.keysAtAll(ctx, v, k, r)
+	}
+
+	switch {
+	case len(keys) > maxKeys:
+		return nil, fmt.Errorf("%w: more than %d keys have the prefix. Use a longer one", wire.ErrTooLarge, maxKeys)
+	case err != nil && mayHoldAllReplicas(v, k, unavailable):
+		return nil, fmt.Errorf("no replica of some keys answers: %s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	}
+
+	return keys, nil
+}
+
+// keysAtAll sends an opPrefix to all storage silos of a view, and merges their keys. It also returns the silos that have failed,
+// and the error of one of them.
+func (in *Interests) keysAtAll(ctx context.Context, v *view.Table, k *wire.VariableKind, r request) (keys []string, unavailable []view.SiloID, err error) {
 	type answer struct {
 		silo view.SiloID
 		keys []string
@@ -164,7 +195,6 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 		}()
 	}
 
-	var unavailable []view.SiloID
 	for range storageSilos {
 		a := <-answers
 		keys = mergeSorted(keys, a.keys, strings.Compare)
@@ -174,14 +204,7 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 		}
 	}
 
-	switch {
-	case len(keys) > maxKeys:
-		return nil, fmt.Errorf("%w: more than %d keys have the prefix. Use a longer one", wire.ErrTooLarge, maxKeys)
-	case err != nil && mayHoldAllReplicas(v, k, unavailable):
-		return nil, fmt.Errorf("no replica of some keys answers: %s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
-	}
-
-	return keys, nil
+	return keys, unavailable, err
 }
 
 // keysAt sends an opPrefix to one silo, and subscribes to its later changes.
@@ -237,12 +260,14 @@ func (h *Host) Written(ctx context.Context, prefix wire.ID, after uint64) (keys 
 
 // keysAt returns one silo's answer to an opPrefix.
 func (ls *lister) keysAt(ctx context.Context, m view.Member, k *wire.VariableKind, r request) (keys []string, _ error) {
-	switch {
-	case m.ID == ls.cfg.Self && !ls.position.await(ctx, r.applied):
-		return nil, errLagging
-	case m.ID == ls.cfg.Self:
+	if m.ID == ls.cfg.Self {
+		if err := ls.awaitPrefix(ctx, r); err != nil {
+			return nil, err
+		}
 		return ls.keysUnder(k, r), ls.table.err()
-	case !m.Alive():
+	}
+
+	if !m.Alive() {
 		return nil, fmt.Errorf("silo %s is down", m.Addr)
 	}
 
@@ -289,8 +314,8 @@ func (subs *subscribers) servePrefix(ctx context.Context, k *wire.VariableKind, 
 		s.mu.Unlock()
 	}
 
-	if !subs.position.await(ctx, r.applied) {
-		return reply{}, errLagging
+	if err := subs.lister.awaitPrefix(ctx, r); err != nil {
+		return reply{}, err
 	}
 
 	for _, key := range subs.lister.keysUnder(k, r) {
@@ -306,6 +331,21 @@ func (subs *subscribers) servePrefix(ctx context.Context, k *wire.VariableKind, 
 	return answer, nil
 }
 
+// awaitPrefix waits briefly for the ledger position of an opPrefix. It fails if this silo's keys may lack a commit on which the
+// requester relies.
+func (ls *lister) awaitPrefix(ctx context.Context, r request) error {
+	switch {
+	case !ls.position.await(ctx, r.applied):
+		return errLagging
+	case !ls.placement.Load().sharesEpoch(r):
+		return errOtherEpoch
+	case r.required > 0 && ls.mayLackCommits(r):
+		return fmt.Errorf("silo %s may lack committed writes: start the silos that are down, or remove them: %w", ls.cfg.Self, wire.ErrNotExecuted)
+	}
+
+	return nil
+}
+
 // keysUnder returns the first keys that an opPrefix asks for, sorted.
 func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 	l := keyListing
@@ -313,8 +353,12 @@ func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 		l = hashListing
 	}
 
-	// true includes the variables that this silo is still handing over.
-	l = ls.restrictToHeld(l, k, r.kind, true)
+	// A validated list has all variables here, because this silo may be the only one that has a commit. Any other list has those
+	// that this silo holds, or is still handing over.
+	if !r.validated {
+		l = ls.restrictToHeld(l, k, r.kind, true)
+	}
+
 	for i := range l.items(l.findWithPrefix(ls.table, r)) {
 		keys = append(keys, i.key)
 		if uint64(len(keys)) >= r.amount {

@@ -43,6 +43,8 @@ type subscribers struct {
 	placer   *placer
 	lister   *lister
 
+	fetchCommitted func(context.Context, target) error // Host.fetchCommitted
+
 	mu  sync.Mutex
 	all map[uint64]*subscriber
 }
@@ -260,7 +262,7 @@ func (subs *subscribers) serveMissingChanges(ctx context.Context, k *wire.Variab
 		c.Summary = &answer.summary
 	}
 
-	chunks, err := subs.missingChanges(ctx, k, c)
+	chunks, err := subs.missingChanges(ctx, k, c, r.validated)
 	switch err {
 	case ErrLarge:
 		return reply{more: true}, nil
@@ -285,15 +287,24 @@ func (subs *subscribers) serveMissingChanges(ctx context.Context, k *wire.Variab
 	return subs.progress.withProgress(ctx, answer)
 }
 
-// missingChanges returns, in chunks, the changes of the local replica that the compared state lacks.
-func (subs *subscribers) missingChanges(ctx context.Context, k *wire.VariableKind, c Comparison) (chunks [][]byte, err error) {
+// missingChanges returns, in chunks, the changes of the local replica that the compared state lacks. If validated is set, it fails
+// unless the replica has every commit up to c.After.
+func (subs *subscribers) missingChanges(ctx context.Context, k *wire.VariableKind, c Comparison, validated bool) (chunks [][]byte, err error) {
 	id := c.Variable
-	if err := subs.placer.checkServes(target{subs.placer.placementFor(k, id), k, id}); err != nil {
+	t := target{subs.placer.placementFor(k, id), k, id}
+	if err := subs.placer.checkServes(t); err != nil {
 		return nil, err
 	}
 	if !subs.position.await(ctx, c.After) {
 		return nil, errLagging
 	}
+
+	if validated {
+		if err := subs.fetchCommitted(ctx, t); err != nil {
+			return nil, err
+		}
+	}
+
 	if err := subs.table.checkNotDeleted(id); err != nil {
 		return nil, err
 	}

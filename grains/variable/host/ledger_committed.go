@@ -14,7 +14,7 @@ import (
 // deltas from before it became a replica, and it serves the level One even if all earlier replicas are down
 // (catchup_new_replica.go). Every operation that relies on the position therefore calls fetchCommitted first. Those are the reads on
 // which a transaction relies (guarantees.validated), a transaction's writes that replace or remove something, accesses to a
-// global variable with a session or a level, and exports to other regions.
+// global variable with a session or a level, exports to other regions, and a device's fetch of a variable that groups change.
 //
 // Each replica of an epoch applies all commits of that epoch, even after a crash, so it suffices to pull from one replica of each
 // epoch in the history. Usually this silo is such a replica, or its collector has fetched from one, and then no other silo is

@@ -125,6 +125,38 @@ func TestAGroupIsNotShownWhileAVariableCannotBeFetched(t *testing.T) {
 	})
 }
 
+// Other silos replace a dead silo as replicas, and start with empty states.
+func TestAGroupIsNotShownWhileTheOnlyReplicaOfAVariableIsDown(t *testing.T) {
+	onSilos(t, graintest.Config{Silos: 6}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		const cards = 30
+		maker, d := c.Device("ada"), c.Device("bob")
+		require.NoError(t, d.Hold(ctx, edge.Prefix(d.Node, Lonely, "card/"), Seats.At(d, "cards")))
+		for _, key := range shelves {
+			require.NoError(t, d.Hold(ctx, Lonely.At(d, key)))
+		}
+
+		d.Disconnect()
+		for card := range cards {
+			require.NoError(t, shelve(ctx, maker, fmt.Sprint(card)))
+		}
+		deliver(ctx, t, maker)
+		time.Sleep(5 * time.Second)
+
+		c.Kill(5)
+		time.Sleep(time.Minute)
+		d.Connect()
+		for range 20 {
+			time.Sleep(time.Second)
+			require.Zero(t, shelved(ctx, t, d))
+		}
+		require.Contains(t, d.Status().Waits, "start the silos that are down")
+
+		c.Restart(5)
+		time.Sleep(time.Minute)
+		require.Equal(t, cards, shelved(ctx, t, d))
+	})
+}
+
 func TestOnlyWhatGroupsChangeWaitsForAMajority(t *testing.T) {
 	onSilos(t, graintest.Config{Silos: 3}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		d, maker := c.Device("bob"), c.Device("ada")
