@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A migration is a process, declared by Move or MoveEach, that transfers the changes of an old variable to a new variable of
+// A move is a process, declared by Move or MoveEach, that transfers the changes of an old variable to a new variable of
 // another type. It keeps a copy of the part of the old variable that has been transferred, that is, converted and written to the
 // new variable. Each run reads what the copy lacks, and transfers it in steps. Move has one long run that waits for changes
 // (runContinuously), and MoveEach has a run for each change of a key (runOnce). move_progress.go has the steps and their stored
@@ -28,9 +28,9 @@ import (
 // chunks. transfer turns each chunk into one step. Each step is recorded together with its writes, so any silo can continue from
 // the record.
 
-// Move declares a process that migrates a variable to a variable of another type. It transfers the current contents and all
+// Move declares a process that moves a variable to a variable of another type. It transfers the current contents and all
 // later writes, including removals. convert receives each element as graphs see it: an element of a set, a flow.Entry of a map,
-// or the value of a register or a counter. It must be pure, and must stay the same for as long as the migration is declared.
+// or the value of a register or a counter. It must be pure, and must stay the same for as long as the move is declared.
 //
 //	var move = dataflow.Move("notes-to-tasks", Notes, Tasks, func(note string) flow.Entry[string, Task] {
 //		return flow.Entry[string, Task]{Key: note, Value: Task{Title: note}}
@@ -44,21 +44,21 @@ import (
 //     timestamps, the application's write wins. In a map with variable.MergeFields, only Set and Remove count as such writes: a
 //     map entry that is transferred again replaces the earlier one with all its updates.
 //
-// A migration needs a majority of the silos. It may wait until all of them declare the new variable. It keeps a copy of the old
+// A move needs a majority of the silos. It may wait until all of them declare the new variable. It keeps a copy of the old
 // variable and of its converted elements, and costs O(change). Its progress belongs to the pair of variables, so declare one
-// migration for a pair. [Unmoved] reports when the old variable can be dropped.
+// move for a pair. [Unmoved] reports when the old variable can be dropped.
 //
 // The old variable is a Set, RWSet, GSet, Map, Register, Counter or GCounter, or the keys of an ORMap. The new one is a Set,
 // RWSet, Map, Register, Counter or GCounter. A set gains an element when the first old element converts to it, and loses it when
 // the last such element is removed. A map or a register is written with the time of the old write, and a register is never
-// cleared. The migration fails if it would shrink a GCounter. After a restart, a migration continues from its copy.
+// cleared. The move fails if it would shrink a GCounter. After a restart, a move continues from its copy.
 func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name string, from variable.Var[F], to variable.Var[T], convert func(A) B) Rule {
-	m := &migration{source: from.Name, dest: to.Name, newConverter: func(p variable.Place, _ string) (*variable.Carrier, error) {
+	m := &move{source: from.Name, dest: to.Name, newConverter: func(p variable.Place, _ string) (*variable.Carrier, error) {
 		return variable.NewCarrier(p, from.On(p), to.On(p), convert)
 	}}
 	r := Process(name, m.runContinuously)
 	r.kind.Stays = true
-	r.migration = m
+	r.move = m
 
 	return r
 }
@@ -69,7 +69,7 @@ func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name str
 //	var move = dataflow.MoveEach("euros-to-cents", Euros, Cents, func(user string, n int64) int64 { return 100 * n })
 func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name string,
 	from variable.Family[K, F], to variable.Family[K, T], convert func(K, A) B) Rule {
-	m := &migration{source: from.Name, dest: to.Name, isFamily: true, newConverter: func(p variable.Place, key string) (*variable.Carrier, error) {
+	m := &move{source: from.Name, dest: to.Name, isFamily: true, newConverter: func(p variable.Place, key string) (*variable.Carrier, error) {
 		k, err := from.ParseKey(key)
 		if err != nil {
 			return nil, err
@@ -78,12 +78,12 @@ func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], 
 	}}
 
 	r := ForEach(name, from, func(ctx context.Context, t *Turn, _ K) error { return m.runOnce(ctx, t) })
-	r.kind.Acts, r.kind.Progress, r.migration = true, m.recordName(), m
+	r.kind.Acts, r.kind.Progress, r.move = true, m.recordName(), m
 	return r
 }
 
-// migration holds the state that Move and MoveEach have in common.
-type migration struct {
+// move holds the state that Move and MoveEach have in common.
+type move struct {
 	source, dest string
 	isFamily     bool
 	newConverter func(p variable.Place, key string) (*variable.Carrier, error)
@@ -92,7 +92,7 @@ type migration struct {
 const (
 	// maxStepBytes is the maximum number of bytes of the old variable that one step transfers.
 	maxStepBytes = 32 << 10
-	// movePollInterval is the time between requests to a replica that has too many watchers to let a migration wait for changes.
+	// movePollInterval is the time between requests to a replica that has too many watchers to let a move wait for changes.
 	movePollInterval = time.Second
 	// unmovedConcurrency is how many variables Unmoved compares at a time.
 	unmovedConcurrency = 32
@@ -100,7 +100,7 @@ const (
 
 // runOnce transfers the silo's current copy of the variable for one key. A stale copy does no harm, because it is merged into
 // what was transferred before, and so undoes nothing.
-func (m *migration) runOnce(ctx context.Context, t *Turn) error {
+func (m *move) runOnce(ctx context.Context, t *Turn) error {
 	return m.run(ctx, t, func(p *progress) error {
 		missing, err := p.readMissing(ctx, t.engine)
 		if err != nil {
@@ -112,7 +112,7 @@ func (m *migration) runOnce(ctx context.Context, t *Turn) error {
 
 // runContinuously transfers a single variable, and then waits for its changes and transfers each. It returns only with an
 // error.
-func (m *migration) runContinuously(ctx context.Context, t *Turn) error {
+func (m *move) runContinuously(ctx context.Context, t *Turn) error {
 	return m.run(ctx, t, func(p *progress) error {
 		// A wire.Tail makes the read a long poll: it waits some seconds for changes after the tail's position, and puts them into
 		// tail.Novelties. If the replica does not know the position, as on the first read, the read returns the state instead.
@@ -140,7 +140,7 @@ func (m *migration) runContinuously(ctx context.Context, t *Turn) error {
 }
 
 // run calls f with the progress of a key. It starts again with smaller steps if a step does not fit into a message.
-func (m *migration) run(ctx context.Context, t *Turn, f func(*progress) error) error {
+func (m *move) run(ctx context.Context, t *Turn, f func(*progress) error) error {
 	if m.source == m.dest {
 		return fmt.Errorf("variable %s is moved to itself: declare the new variable under another name", m.source)
 	}
@@ -165,17 +165,17 @@ func (m *migration) run(ctx context.Context, t *Turn, f func(*progress) error) e
 	}
 }
 
-// Unmoved returns how many variables have a change that a migration has not transferred yet: 0 or 1 for [Move], and a number of
+// Unmoved returns how many variables have a change that a move has not transferred yet: 0 or 1 for [Move], and a number of
 // keys for [MoveEach]. The old variable can be dropped when the result is 0, and no build writes there any more. Changes that
 // still wait on devices do not count.
 //
 // It reads all replicas of each old variable, so it fails while one of them is down. c is a silo, a client or a grain.
 func Unmoved(ctx context.Context, c grains.Caller, r Rule) (int, error) {
-	if r.migration == nil {
+	if r.move == nil {
 		return 0, fmt.Errorf("process %s is not a move: pass what Move or MoveEach has returned", r.name)
 	}
 
-	unmoved, err := r.migration.countUnmoved(ctx, wire.Of(c))
+	unmoved, err := r.move.countUnmoved(ctx, wire.Of(c))
 	if err != nil {
 		return 0, fmt.Errorf("move %s: %w", r.name, err)
 	}
@@ -184,7 +184,7 @@ func Unmoved(ctx context.Context, c grains.Caller, r Rule) (int, error) {
 }
 
 // countUnmoved returns how many of the old variables have changes that are not transferred.
-func (m *migration) countUnmoved(ctx context.Context, e wire.Engine) (int, error) {
+func (m *move) countUnmoved(ctx context.Context, e wire.Engine) (int, error) {
 	keys, err := m.keys(ctx, e)
 	if err != nil {
 		return 0, err
@@ -216,7 +216,7 @@ func (m *migration) countUnmoved(ctx context.Context, e wire.Engine) (int, error
 }
 
 // keys returns the keys of the old variables that hold something, or that have held something that was transferred.
-func (m *migration) keys(ctx context.Context, e wire.Engine) ([]string, error) {
+func (m *move) keys(ctx context.Context, e wire.Engine) ([]string, error) {
 	if !m.isFamily {
 		return []string{""}, nil
 	}
@@ -239,7 +239,7 @@ func (m *migration) keys(ctx context.Context, e wire.Engine) ([]string, error) {
 }
 
 // isMoved reports whether everything that any replica has of the variable for key has been transferred.
-func (m *migration) isMoved(ctx context.Context, e wire.Engine, key string) (bool, error) {
+func (m *move) isMoved(ctx context.Context, e wire.Engine, key string) (bool, error) {
 	p, err := m.load(ctx, e, key)
 	if err != nil || p.pending != nil {
 		return false, err

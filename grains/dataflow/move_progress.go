@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the stored progress of a migration (move.go), which ensures that each change is transferred once. The record is a
+// This file has the stored progress of a move (move.go), which ensures that each change is transferred once. The record is a
 // set from package record. It contains the deltas of the old variable that were transferred, and one head entry, which identifies
 // the last step. The join of the deltas is a state that only grows. So reading a stale replica undoes nothing, and a change that
 // was transferred never looks new again. A list of the transferred elements would not be enough, because it cannot distinguish a
@@ -23,7 +23,7 @@ import (
 // A step adds one delta, in a transaction that also makes the step's writes to the new variable. Writes with fixed timestamps,
 // which keep the time of the old variable's write, are made after the transaction instead, and are repeated until a second
 // transaction has recorded them as done. Each transaction replaces the head, and fails if the head is not the one that this silo
-// knows. So two silos that both run the migration cannot perform the same step twice.
+// knows. So two silos that both run the move cannot perform the same step twice.
 //
 // The embedded variable.Carrier holds the join of the deltas (Copy). Its Load joins a delta whose writes were already made. Its
 // Take joins a new delta, and returns the function that writes to the new variable. Timed reports whether those writes have fixed
@@ -41,7 +41,7 @@ const (
 // take beyond twice the size of its state.
 const entryOverhead, compactSlack = 64, 4 << 10
 
-var errSuperseded = errors.New("another silo has advanced the migration meanwhile")
+var errSuperseded = errors.New("another silo has advanced the move meanwhile")
 
 // progress records how much of one variable has been transferred. After an error it is ahead of the stored record, and must be
 // loaded again.
@@ -60,16 +60,16 @@ type progress struct {
 	compactThreshold int      // compact does nothing until deltaBytes exceeds this
 }
 
-// recordName takes the place of a process's name in the keys of records. So a migration that is renamed does not start from
+// recordName takes the place of a process's name in the keys of records. So a move that is renamed does not start from
 // scratch.
-func (m *migration) recordName() string { return fmt.Sprintf("move %q %q", m.source, m.dest) }
+func (m *move) recordName() string { return fmt.Sprintf("move %q %q", m.source, m.dest) }
 
 func formatEntry(tag string, step int64, delta []byte) string {
 	return fmt.Sprintf("%s%0*x%s", tag, record.RunLength, step, delta)
 }
 
 // load reads the record of a key, with all steps that were committed.
-func (m *migration) load(ctx context.Context, e wire.Engine, key string) (_ *progress, err error) {
+func (m *move) load(ctx context.Context, e wire.Engine, key string) (_ *progress, err error) {
 	p := &progress{
 		engine:           e,
 		source:           wire.NewID(m.source, key),

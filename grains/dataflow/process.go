@@ -25,9 +25,9 @@ type Turn struct {
 
 // Rule is the declaration of a process. The code generator, grainc, lists it among the kinds of its package.
 type Rule struct {
-	name      string
-	kind      wire.ProcessKind
-	migration *migration // nil unless Move or MoveEach has declared it
+	name string
+	kind wire.ProcessKind
+	move *move // nil unless Move or MoveEach has declared it
 }
 
 // Kind returns the process's kind, for generated code.
