@@ -106,8 +106,6 @@
 //
 //   - The device cannot fetch a variable of which it has a copy, or a new key of a range. The delay begins with the next group,
 //     and also applies to Flush of changes to these variables.
-//   - All silos that kept a variable are down. The silos that have replaced them may lack groups, so the variable cannot be
-//     fetched, and no range of its family can be listed, until one of those silos returns, or they are removed.
 //   - A change of the device is pending, and others have changed its variable. The same delay applies, because the silos' state
 //     may contain that change.
 //   - New keys appear in a range faster than the device fetches them. The delay lasts until there is a pause.
@@ -118,6 +116,10 @@
 //     peer.
 //   - The device is offline, and a friend has groups that the device lacks. A variable is accepted only together with the other
 //     variables of those groups: see package friends.
+//
+// In a cluster with groups, a device fetches no variable of any kind while all its earlier replicas are down, because the silos
+// that have replaced them may lack commits. Nor is a range listed while the silos that are down could be all replicas of one key.
+// Start those silos, or remove them.
 //
 // A silo that starts, or catches up from a snapshot, does not know which groups the snapshot contains. So its devices
 // compare all their copies again, and the snapshot counts as a group in this list.

@@ -279,7 +279,7 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, encodedMarker
 	}()
 
 	grouped, _ := h.advanceCut()
-	state, err = o.readState(requireGroups(ctx, grouped, id), variablehost.Comparison{Variable: id, After: position})
+	state, err = o.readState(requireCommits(ctx, grouped), variablehost.Comparison{Variable: id, After: position})
 	if err != nil {
 		return nil, nil, err
 	}

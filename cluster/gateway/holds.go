@@ -432,7 +432,7 @@ func (d *deviceSession) serveVariable(f *device.Fetch, w device.Want, decision e
 	// The silo also forwards the ledger's deltas to devices itself (holds_cut.go), so far up to the position forwardedPos. This hold
 	// may have missed them, so the replica must have applied them.
 	grouped, forwardedPos := h.advanceCut()
-	fetchCtx := requireGroups(ctx, grouped, id)
+	fetchCtx := requireCommits(ctx, grouped)
 	c := variablehost.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, forwardedPos)}
 	if w.Summarise {
 		c.Summary = summary

@@ -99,11 +99,11 @@ func (h *Holds) advanceCut() (grouped device.Kinds, pos uint64) {
 	return h.cuts.current.Grouped, h.cuts.pos
 }
 
-// requireGroups returns the context for fetching a variable or listing a prefix. If groups change that kind, the silos that
-// answer must have every commit up to their position of the ledger. A new replica lacks the earlier commits until it has reached
-// an earlier replica, so a device would show those groups without this variable's part.
-func requireGroups(ctx context.Context, grouped device.Kinds, id wire.ID) context.Context {
-	if !grouped.Has(id) {
+// requireCommits returns the context for fetching a variable or listing a prefix. In a cluster with groups, the silos that answer
+// must have every commit up to their position of the ledger, because a device shows a group together with all earlier commits. A
+// new replica lacks some of them until it has reached an earlier replica.
+func requireCommits(ctx context.Context, grouped device.Kinds) context.Context {
+	if grouped == "" {
 		return ctx
 	}
 

@@ -288,7 +288,7 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 	// that have applied them may answer. For a type whose state remembers removals, such as RWSet, the list has the emptied keys
 	// too.
 	grouped, forwardedPos := d.holds.advanceCut()
-	listCtx := requireGroups(ctx, grouped, f.Prefix)
+	listCtx := requireCommits(ctx, grouped)
 	keys, err := d.holds.interests.KeysUnder(listCtx, f.Prefix, maxHeld, forwardedPos, device.KeepsRemovals(k.Lattice.New()))
 	if err == nil {
 		_, err = d.completeGroups(f.Prefix) // a group may have emptied a key

@@ -42,8 +42,8 @@ type Consistency struct {
 	// Followed means that a read must show every change that the variable's watchers on this silo have been notified of. A
 	// process sets it, because such a change is the reason why the process runs.
 	Followed bool
-	// Validated means that a read is part of the conflict check of its transaction. A gateway also sets it when a device fetches
-	// a variable that groups change. In both cases, the replica must have every commit up to its position of the ledger.
+	// Validated means that a read is part of the conflict check of its transaction. In a cluster with groups, a gateway also sets
+	// it for the fetches and listings of devices. The replica must then have every commit up to its position of the ledger.
 	Validated bool
 	// Derived means that the write comes from a process other than an invariant or a trigger, such as dataflow.Bind or
 	// dataflow.Move. Every region runs its own instances of those, so they must not write global variables.

@@ -177,6 +177,9 @@ func putRequest(b []byte, v *request) []byte {
 	b = wire.AppendUint(b, 41, uint64(v.guarantees.grant.Slot))
 	b = wire.AppendUint(b, 42, uint64(v.guarantees.grant.Token))
 	b = wire.AppendUint(b, 43, uint64(v.guarantees.catchUp))
+	for i := range v.listedBy {
+		b = protowire.AppendString(append(b, 0xe2, 0x02), string(v.listedBy[i]))
+	}
 	return b
 }
 
@@ -417,6 +420,12 @@ func consumeRequest(b []byte, v *request) (err error) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
 			v.guarantees.catchUp = wire.Level(raw)
+		case 44:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.listedBy = append(v.listedBy, string(raw))
 		}
 	}
 	return err

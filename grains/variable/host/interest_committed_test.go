@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -56,10 +57,10 @@ func TestAValidatedInterestIsRefusedWhileAllEarlierReplicasAreDown(t *testing.T)
 				require.ErrorIs(t, err, wire.ErrNotExecuted, "the keys are %q", keys)
 
 				_, err = in.Lacks(t.Context(), Comparison{Variable: id, After: 1})
-				require.NoError(t, err, "a kind without groups stays available")
+				require.NoError(t, err, "a cluster without groups stays available")
 
 				_, err = in.KeysUnder(t.Context(), prefix, 10, 1, false)
-				require.NoError(t, err, "a kind without groups stays available")
+				require.NoError(t, err, "a cluster without groups stays available")
 
 				_, err = in.KeysUnder(validatedContext(t), wire.NewID(theBag.Kind(), ""), 10, 1, false)
 				require.NoError(t, err, "one silo cannot have been all three replicas")
@@ -99,20 +100,37 @@ func TestAValidatedPrefixIsNotListedByASiloWithOtherReplicasInItsView(t *testing
 }
 
 // Catching up takes long if there is much data. Here it never finishes.
-func TestAValidatedPrefixIsListedDuringAJoinIfEverySiloAnswers(t *testing.T) {
+func TestAValidatedPrefixIsListedWhileNewReplicasCatchUp(t *testing.T) {
 	t.Parallel()
-	simulate(t, 5, func(t *testing.T, w *world) {
-		id, old, _ := w.displaced()
-		time.Sleep(2 * replacedViewTTL)
-		w.commitAdd("a", id)
-		time.Sleep(time.Second)
 
-		w.refuse(func(r request) bool { return r.op == opReplicaHashes })
-		w.keep(0, 1, 2, 3, 4)
-		time.Sleep(time.Second)
+	for name, c := range map[string]struct {
+		silos  int
+		change func(w *world)
+	}{
+		"two silos have joined":              {7, func(w *world) { w.keep(0, 1, 2, 3, 4, 5, 6) }},
+		"one has joined, and one is joining": {7, func(w *world) { w.keep(0, 1, 2, 3, 4, 5) }},
+		"a silo without a vote is down":      {5, func(w *world) { w.setState(4, view.Dead, false) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, c.silos, func(t *testing.T, w *world) {
+				w.keep(0, 1, 2, 3, 4)
+				time.Sleep(2 * replacedViewTTL)
 
-		keys, err := newInterests(t, w.host(old)).KeysUnder(validatedContext(t), wire.NewID(id.Kind(), ""), 10, 1, false)
-		require.NoError(t, err)
-		require.Equal(t, []string{id.Key()}, keys)
-	})
+				var want []string
+				for key := range 10 {
+					want = append(want, fmt.Sprint(key))
+					w.commitAdd("a", wire.NewID("test.Bags", want[key]))
+				}
+				time.Sleep(time.Second)
+
+				w.refuse(func(r request) bool { return r.op == opReplicaHashes })
+				c.change(w)
+				time.Sleep(time.Second)
+
+				keys, err := newInterests(t, w.host(0)).KeysUnder(validatedContext(t), wire.NewID("test.Bags", ""), 10, 1, false)
+				require.NoError(t, err)
+				require.Equal(t, want, keys)
+			})
+		})
+	}
 }

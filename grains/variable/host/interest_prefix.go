@@ -159,12 +159,20 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 
 	keys, unavailable, err := in.keysAtAll(ctx, v, k, r)
 
-	// If every store has answered, one of them has each commit. Otherwise a silo counts as a replica only if it has fetched the
-	// commits of the earlier replicas. That is not required at first, because it can take long after a silo has joined.
+	// If every store has answered, one of them has each commit. Otherwise the silos are asked again. Each refuses if a commit to
+	// one of its variables may be only at the stores that have not answered.
 	allStoresAnswered := err == nil && len(in.host.cfg.storesWithData(v)) == len(v.Keepers())
 	if r.validated && !allStoresAnswered {
 		r.required = after
-		keys, unavailable, err = in.keysAtAll(ctx, v, k, r)
+		for _, m := range v.Keepers() {
+			if !slices.Contains(unavailable, m.ID) {
+				r.listedBy = append(r.listedBy, string(m.ID))
+			}
+		}
+
+		var moreKeys []string
+		moreKeys, unavailable, err = in.keysAtAll(ctx, v, k, r)
+		keys = mergeSorted(keys, moreKeys, strings.Compare)
 	}
 
 	switch {

@@ -14,7 +14,8 @@ import (
 // deltas from before it became a replica, and it serves the level One even if all earlier replicas are down
 // (catchup_new_replica.go). Every operation that relies on the position therefore calls fetchCommitted first. Those are the reads on
 // which a transaction relies (guarantees.validated), a transaction's writes that replace or remove something, accesses to a
-// global variable with a session or a level, exports to other regions, and a device's fetch of a variable that groups change.
+// global variable with a session or a level, exports to other regions, and the fetches of devices in a cluster with groups.
+// Listings of keys check mayLackCommits instead.
 //
 // Each replica of an epoch applies all commits of that epoch, even after a crash, so it suffices to pull from one replica of each
 // epoch in the history. Usually this silo is such a replica, or its collector has fetched from one, and then no other silo is
@@ -106,8 +107,9 @@ func (h *history) mayBeReleased(silo view.Member, index int) bool {
 }
 
 // mayLackCommits is the counterpart of hasCommits for a listing, which cannot ask about single variables. It reports whether all
-// earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet. That
-// covers only the variables of which this silo is a replica, so it also reports true if the requester may see other replicas.
+// earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet, and whose keys
+// the requester does not have either. That covers only the variables of which this silo is a replica, so it also reports true if
+// the requester may see other replicas.
 func (ls *lister) mayLackCommits(r request) bool {
 	placement := ls.placement.Load()
 	if !placement.sharesEpoch(r) {
@@ -127,7 +129,8 @@ func (ls *lister) mayLackCommits(r request) bool {
 		var uncollected, released []view.SiloID
 		for _, m := range silos {
 			collected, ok := epochHistory.collected[m.ID]
-			if m.ID != placement.self && !(ok && placement.inEpoch(collected)) {
+			isCovered := m.ID == placement.self || ok && placement.inEpoch(collected) || slices.Contains(r.listedBy, string(m.ID))
+			if !isCovered {
 				uncollected = append(uncollected, m.ID)
 			} else if epochHistory.mayBeReleased(m, index) {
 				released = append(released, m.ID)

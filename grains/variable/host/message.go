@@ -92,6 +92,8 @@ type request struct {
 	emptied     bool `pb:"27"` // for opPrefix: also list the variables that were written but are empty
 
 	positionOnly bool `pb:"37"` // for opRead: the reply needs no state
+
+	listedBy []string `pb:"44"` // for opPrefix: the ids of the silos whose keys the requester already has
 }
 
 func (r request) append(b []byte) []byte {

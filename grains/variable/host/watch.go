@@ -175,7 +175,7 @@ func (h *Host) Keys(ctx context.Context, family string) ([]string, error) {
 }
 
 // awaitListing waits briefly for the commits that a request for keys refers to. It fails if this silo may lack a required commit
-// to a variable of which the requester takes it for a replica.
+// to a variable for which the requester counts it as a replica.
 func (h *Host) awaitListing(ctx context.Context, r request) error {
 	if !h.position.await(ctx, r.required) || r.required > 0 && h.lister.mayLackCommits(r) {
 		return h.cfg.staleError(ctx, wire.NewID(r.kind, ""))

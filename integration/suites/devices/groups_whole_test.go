@@ -157,6 +157,41 @@ func TestAGroupIsNotShownWhileTheOnlyReplicaOfAVariableIsDown(t *testing.T) {
 	})
 }
 
+// No group changes the family of the variables that have one replica.
+func TestAGroupIsNotShownWhileTheOnlyReplicaOfAnEarlierChangeIsDown(t *testing.T) {
+	onSilos(t, graintest.Config{Silos: 6}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		const keys = 30
+		maker, d := c.Device("ada"), c.Device("bob")
+		require.NoError(t, Notes.At(maker, "todo").Add(ctx, "a"))
+		deliver(ctx, t, maker)
+		require.NoError(t, d.Hold(ctx, Notes.At(d, "todo"), Notes.At(d, "done")))
+		for key := range keys {
+			require.NoError(t, d.Hold(ctx, Lonely.At(d, fmt.Sprint(key))))
+		}
+
+		d.Disconnect()
+		for key := range keys {
+			require.NoError(t, Lonely.At(maker, fmt.Sprint(key)).Add(ctx, "before the group"))
+		}
+		require.NoError(t, move(ctx, maker.Node, "a", "todo", "done"))
+		deliver(ctx, t, maker)
+		time.Sleep(5 * time.Second)
+
+		c.Kill(5)
+		time.Sleep(time.Minute)
+		d.Connect()
+		time.Sleep(20 * time.Second)
+		require.Equal(t, "a|", notesOf(ctx, d, "todo", "done"))
+
+		c.Restart(5)
+		time.Sleep(time.Minute)
+		require.Equal(t, "|a", notesOf(ctx, d, "todo", "done"))
+		for key := range keys {
+			require.Equal(t, 1, must(Lonely.At(d, fmt.Sprint(key)).Len(ctx)))
+		}
+	})
+}
+
 func TestOnlyWhatGroupsChangeWaitsForAMajority(t *testing.T) {
 	onSilos(t, graintest.Config{Silos: 3}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
 		d, maker := c.Device("bob"), c.Device("ada")
