@@ -142,6 +142,17 @@ var themes = map[string]theme{
 		settings:  map[string][]int{"silos": {1, 3, 3, 4}, "snapshot-kb": {0, 16}, "gap-ms": {700, 2000}, "age-s": {0}},
 	},
 
+	// Devices fetch the variables of groups while a silo without a vote is replaced as their only replica.
+	"groups": {
+		weight:    1,
+		workloads: []string{"devices"},
+		faults:    []string{"crash", "partition"},
+		settings: map[string][]int{
+			"silos": {4}, "replica-counts": {1}, "lease-ms": {1500}, "silence-ms": {600},
+			"lone-faults": {1}, "seconds": {15}, "gap-ms": {700}, "stretch": {1}, "age-s": {0},
+		},
+	},
+
 	// Regions fall behind each other's logs, and catch up by states.
 	"regions": {
 		weight:    1,

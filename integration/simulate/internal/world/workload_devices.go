@@ -23,10 +23,17 @@ import (
 // devices are edge nodes that write while they go offline, lose answers and crash. They share their variables.
 type devices struct {
 	*world
-	shared      []*collection
-	left, right *collection // Groups add each id to both.
-	board       *board      // Silos edit it too.
-	counts      list[*operation]
+	shared  []*collection
+	grouped []groupedSet // Groups add each id to all of these.
+	board   *board       // Silos edit it too.
+	counts  list[*operation]
+}
+
+// groupedSet is a set that only groups change.
+type groupedSet struct {
+	*collection
+	family setFamily
+	key    string
 }
 
 const deviceKey = "devices"
@@ -43,7 +50,18 @@ type device struct {
 }
 
 func startDevices(w *world) workload {
-	l := &devices{world: w, left: w.newSet(app.Notes, "left"), right: w.newSet(app.Notes, "right")}
+	l := &devices{world: w}
+	addGrouped := func(family setFamily, keys ...string) {
+		for _, key := range keys {
+			l.grouped = append(l.grouped, groupedSet{w.newSet(family, key), family, key})
+		}
+	}
+
+	addGrouped(app.Notes, "left", "right")
+	if w.plan.On("replica-counts") { // Then the failure of any silo is likely to replace all replicas of one of the sets.
+		addGrouped(app.TagsOnOne, "north", "east", "south", "west")
+	}
+
 	l.shared = []*collection{w.newSet(app.Notes, deviceKey), w.newMap(deviceKey), w.newText(deviceKey)}
 	l.board = &board{w: w, family: app.Cards, key: deviceKey}
 	w.repeat(1, time.Second, func() { l.board.editAt(w.main) })
@@ -123,8 +141,14 @@ func (d *device) setOffline(offline bool) {
 
 func (d *device) holdAll(ctx context.Context) error {
 	n := d.node
-	return n.Hold(ctx, app.Notes.At(n, deviceKey), app.Notes.At(n, "left"), app.Notes.At(n, "right"),
-		app.Rows.At(n, deviceKey), app.Texts.At(n, deviceKey), app.Hits.At(n, deviceKey), d.board.at(n))
+	held := []edge.Holdable{
+		app.Notes.At(n, deviceKey), app.Rows.At(n, deviceKey), app.Texts.At(n, deviceKey), app.Hits.At(n, deviceKey), d.board.at(n),
+	}
+	for _, set := range d.grouped {
+		held = append(held, set.family.At(n, set.key))
+	}
+
+	return n.Hold(ctx, held...)
 }
 
 func (d *device) step() {
@@ -226,19 +250,24 @@ func (d *device) increment() {
 	}
 }
 
-// writeGroup adds one id or two to both sets at once.
+// writeGroup adds one id or two to all grouped sets at once.
 func (d *device) writeGroup() {
 	var additions []*operation
 	for range pick(1, 2) {
-		e := d.left.beginAdd("in a group", variable.Majority)
-		d.right.elements.add(e)
+		e := d.grouped[0].beginAdd("in a group", variable.Majority)
+		for _, set := range d.grouped[1:] {
+			set.elements.add(e)
+		}
+
 		additions = append(additions, e.added)
 	}
 
 	err := d.within("a group", 3*time.Second, func(ctx context.Context) error {
 		return d.node.Group(ctx, func(ctx context.Context) (err error) {
 			for _, o := range additions {
-				err = errors.Join(err, d.left.add(ctx, d.node, o.id), d.right.add(ctx, d.node, o.id))
+				for _, set := range d.grouped {
+					err = errors.Join(err, set.add(ctx, d.node, o.id))
+				}
 			}
 
 			return err
@@ -250,15 +279,23 @@ func (d *device) writeGroup() {
 	}
 }
 
-// group writes a group, and reads both sets. Whichever is read second must have all that the first had.
+// group writes a group, and reads all grouped sets in a random order. Each must have all that the one before it had.
 func (d *device) group() {
 	d.writeGroup()
-	order := pick([]*collection{d.left, d.right}, []*collection{d.right, d.left})
-	first, second := d.shows(order[0]), d.shows(order[1])
-	for _, id := range first {
-		if !slices.Contains(second, id) {
-			d.fail("groups", "%s shows the group %d in %s, and not in %s", d.name, id, order[0].name, order[1].name)
+
+	var earlier groupedSet
+	var earlierIDs []int64
+	for _, i := range rand.Perm(len(d.grouped)) {
+		set := d.grouped[i]
+		ids := d.shows(set.collection)
+		for _, id := range earlierIDs {
+			if !slices.Contains(ids, id) {
+				d.fail("groups", "%s shows the group %d in %s, and not in %s", d.name, id, earlier.name, set.name)
+			}
 		}
+
+		earlier = set
+		earlierIDs = ids
 	}
 }
 
@@ -277,7 +314,12 @@ func (l *devices) check(all []*device) {
 		}
 	}
 
-	for _, c := range append(l.shared, l.left, l.right) {
+	collections := slices.Clone(l.shared)
+	for _, set := range l.grouped {
+		collections = append(collections, set.collection)
+	}
+
+	for _, c := range collections {
 		final := c.awaitConvergence("devices", l.main)
 		for _, d := range all {
 			l.eventually("devices", func(ctx context.Context) error { return c.expect(ctx, d.node, final) })
@@ -292,8 +334,11 @@ func (l *devices) check(all []*device) {
 		})
 	}
 
-	if left, right := all[0].shows(l.left), all[0].shows(l.right); !slices.Equal(left, right) {
-		l.fail("groups", "the groups have added %v to one set, and %v to the other", left, right)
+	first := all[0].shows(l.grouped[0].collection)
+	for _, set := range l.grouped[1:] {
+		if ids := all[0].shows(set.collection); !slices.Equal(first, ids) {
+			l.fail("groups", "the groups have added %v to %s, and %v to %s", first, l.grouped[0].name, ids, set.name)
+		}
 	}
 
 	want := int64(len(l.counts.all()))
