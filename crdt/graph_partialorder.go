@@ -138,7 +138,7 @@ func (o *PartialOrder[E]) indexFact(fact preserved[orderFact[E]]) {
 
 func (o *PartialOrder[E]) addFact(f orderFact[E]) *PartialOrder[E] {
 	facts := o.facts.emptyLike()
-	facts.raise(canonical(f), false)
+	facts.advance(canonical(f), false)
 	return o.Join(orderOf(facts))
 }
 
@@ -191,7 +191,7 @@ func (o *PartialOrder[E]) Remove(e E) (*PartialOrder[E], error) {
 			return nil, err
 		}
 
-		removes.raise(removal, false)
+		removes.advance(removal, false)
 	}
 
 	return o.Join(orderOf(removes)), nil

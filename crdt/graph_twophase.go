@@ -56,8 +56,9 @@ func (g *TwoPhaseGraph[V]) inner() *twoPhaseState[graphItem[V]] {
 	return &g.items
 }
 
-func (g *TwoPhaseGraph[V]) raise(e graphItem[V], removed bool) *TwoPhaseGraph[V] {
-	return twoPhaseGraphOf(g.items.raiseAll([]graphItem[V]{e}, removed))
+// addOrRemove adds a vertex or an edge, or removes it, and returns the delta.
+func (g *TwoPhaseGraph[V]) addOrRemove(e graphItem[V], removed bool) *TwoPhaseGraph[V] {
+	return twoPhaseGraphOf(g.items.addOrRemove([]graphItem[V]{e}, removed))
 }
 
 // AddVertex adds v, and returns the delta, or nil if v is already in the graph. If v was removed, it returns a
@@ -67,7 +68,7 @@ func (g *TwoPhaseGraph[V]) AddVertex(v V) (*TwoPhaseGraph[V], error) {
 	if g.items.isRemoved(vertex(v)) {
 		return nil, &RemovedForGood[V]{v}
 	}
-	return g.raise(vertex(v), false), nil
+	return g.addOrRemove(vertex(v), false), nil
 }
 
 // RemoveVertex removes v permanently, and returns the delta. Errors: *MissingVertex if v is not in the graph, and *VertexInUse if
@@ -83,7 +84,7 @@ func (g *TwoPhaseGraph[V]) RemoveVertex(v V) (*TwoPhaseGraph[V], error) {
 		}
 	}
 
-	return g.raise(vertex(v), true), nil
+	return g.addOrRemove(vertex(v), true), nil
 }
 
 // AddEdge adds an edge, and returns the delta, or nil if the edge is already in the graph. Errors: *MissingVertex if
@@ -99,7 +100,7 @@ func (g *TwoPhaseGraph[V]) AddEdge(from, to V) (*TwoPhaseGraph[V], error) {
 		return nil, &RemovedForGood[Edge[V]]{Edge[V]{from, to}}
 	}
 
-	return g.raise(edgeOf(from, to), false), nil
+	return g.addOrRemove(edgeOf(from, to), false), nil
 }
 
 // RemoveEdge removes an edge permanently, and returns the delta. If the edge is not in the graph, it returns a *MissingEdge.
@@ -107,7 +108,7 @@ func (g *TwoPhaseGraph[V]) RemoveEdge(from, to V) (*TwoPhaseGraph[V], error) {
 	if !g.HasEdge(from, to) {
 		return nil, &MissingEdge[V]{Edge[V]{from, to}}
 	}
-	return g.raise(edgeOf(from, to), true), nil
+	return g.addOrRemove(edgeOf(from, to), true), nil
 }
 
 // HasVertex reports whether v is in the graph.

@@ -52,7 +52,7 @@ func compareTargets(a, b fieldUpdate) int {
 	return cmp.Or(cmp.Compare(a.Number, b.Number), cmp.Compare(a.recordID.Hash, b.recordID.Hash), cmp.Compare(a.recordID.Timestamp, b.recordID.Timestamp))
 }
 
-func (u fieldUpdate) beats(o fieldUpdate) bool {
+func (u fieldUpdate) winsOver(o fieldUpdate) bool {
 	return cmp.Or(u.stamp.compare(o.stamp), strings.Compare(u.Bytes, o.Bytes)) > 0
 }
 
@@ -114,7 +114,7 @@ func (r record) effectiveUpdates() []fieldUpdate {
 		case !r.owns(u):
 		case n < 0 || last[n].Number != u.Number:
 			last = append(last, u)
-		case u.beats(last[n]):
+		case u.winsOver(last[n]):
 			last[n] = u
 		}
 	}
@@ -147,7 +147,7 @@ func (r record) join(delta record) (joined, novelty record, changed bool) {
 
 	isNew := func(u fieldUpdate) bool {
 		index, found := slices.BinarySearchFunc(r.updates, u, compareTargets)
-		return !joined.obsoletes(u) && (!found || u.beats(r.updates[index]))
+		return !joined.obsoletes(u) && (!found || u.winsOver(r.updates[index]))
 	}
 
 	fresh := filterUpdates(delta.updates, isNew)

@@ -17,7 +17,7 @@ type GSet[E comparable] twoPhaseState[E]
 func NewGSet[E comparable](codec Codec[E]) *GSet[E] { return &GSet[E]{codec: codec} }
 
 // Add adds the elements and returns the delta: the elements that are new, or nil if none is.
-func (s *GSet[E]) Add(es ...E) *GSet[E] { return (*GSet[E])(s.inner().raiseAll(es, false)) }
+func (s *GSet[E]) Add(es ...E) *GSet[E] { return (*GSet[E])(s.inner().addOrRemove(es, false)) }
 
 // String prints up to 16 elements and how many there are.
 func (s *GSet[E]) String() string { return fmt.Sprintf("GSet(%d)%s", s.Len(), s.inner().text()) }
@@ -37,7 +37,7 @@ func (s *GSet[E]) All() iter.Seq[E] { return s.inner().all() }
 func (s *GSet[E]) Encoded(codec Codec[E], matches ...string) *GSet[string] {
 	out := NewGSet(StringCodec[string]())
 	for e := range s.inner().entryMap().matching(codec, matches) {
-		out.inner().raise(canonical(string(e.append(nil, codec))), false)
+		out.inner().advance(canonical(string(e.append(nil, codec))), false)
 	}
 	return out
 }

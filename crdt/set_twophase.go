@@ -26,13 +26,13 @@ func NewTwoPhaseSet[E comparable](codec Codec[E]) *TwoPhaseSet[E] {
 // Add adds the elements and returns the delta: the elements that had never been added before, or nil if there are
 // none. A removed element stays removed.
 func (s *TwoPhaseSet[E]) Add(es ...E) *TwoPhaseSet[E] {
-	return (*TwoPhaseSet[E])(s.inner().raiseAll(es, false))
+	return (*TwoPhaseSet[E])(s.inner().addOrRemove(es, false))
 }
 
 // Remove removes those of the elements that are in the set, forever. It returns the delta, or nil if none of them was in the set.
 // An element that is not in the set can still be added later.
 func (s *TwoPhaseSet[E]) Remove(es ...E) *TwoPhaseSet[E] {
-	return (*TwoPhaseSet[E])(s.inner().raiseAll(es, true))
+	return (*TwoPhaseSet[E])(s.inner().addOrRemove(es, true))
 }
 
 // Removed reports whether e was removed. A removed element can never be added again.

@@ -72,8 +72,8 @@ func (p *twoPhaseState[E]) emptyLike() *twoPhaseState[E] {
 	return &twoPhaseState[E]{codec: p.codec}
 }
 
-// raise advances e to the given phase, and reports whether that changed anything.
-func (p *twoPhaseState[E]) raise(e preserved[E], removed bool) bool {
+// advance advances e to the given phase, and reports whether that changed anything.
+func (p *twoPhaseState[E]) advance(e preserved[E], removed bool) bool {
 	old, ok := p.entries.get(e)
 	if ok && (old || !removed) {
 		return false
@@ -84,12 +84,12 @@ func (p *twoPhaseState[E]) raise(e preserved[E], removed bool) bool {
 	return true
 }
 
-// raiseAll adds the elements, or removes them, and returns the delta or nil. A remove applies to all existing variants, and so
+// addOrRemove adds the elements, or removes them, and returns the delta or nil. A remove applies to all existing variants, and so
 // skips an unseen element. An add skips an element of which any variant was seen.
-func (p *twoPhaseState[E]) raiseAll(es []E, removed bool) *twoPhaseState[E] {
+func (p *twoPhaseState[E]) addOrRemove(es []E, removed bool) *twoPhaseState[E] {
 	var delta *twoPhaseState[E]
-	raise := func(e preserved[E]) {
-		if !p.raise(e, removed) {
+	advance := func(e preserved[E]) {
+		if !p.advance(e, removed) {
 			return
 		}
 
@@ -97,17 +97,17 @@ func (p *twoPhaseState[E]) raiseAll(es []E, removed bool) *twoPhaseState[E] {
 			delta = p.emptyLike()
 		}
 
-		delta.raise(e, removed)
+		delta.advance(e, removed)
 	}
 
 	for _, e := range es {
 		mustEqualItself(e)
 		if removed {
 			for variant := range p.entries.variants(e) {
-				raise(variant)
+				advance(variant)
 			}
 		} else if _, _, seen := p.entries.first(e); !seen {
-			raise(canonical(e))
+			advance(canonical(e))
 		}
 	}
 
@@ -122,7 +122,7 @@ func (p *twoPhaseState[E]) join(delta *twoPhaseState[E]) *twoPhaseState[E] {
 	p.codec = codecOr(p.codec, delta.codec)
 	var novelty *twoPhaseState[E]
 	for e, removed := range delta.entries.all {
-		if !p.raise(e, removed) {
+		if !p.advance(e, removed) {
 			continue
 		}
 
@@ -130,7 +130,7 @@ func (p *twoPhaseState[E]) join(delta *twoPhaseState[E]) *twoPhaseState[E] {
 			novelty = p.emptyLike()
 		}
 
-		novelty.raise(e, removed)
+		novelty.advance(e, removed)
 	}
 
 	return novelty
@@ -171,7 +171,7 @@ func (p *twoPhaseState[E]) parts() []*twoPhaseState[E] {
 	for _, e := range keysByBucket(p.entries, p.codec) {
 		removed, _ := p.entries.get(e)
 		part := p.emptyLike()
-		part.raise(e, removed)
+		part.advance(e, removed)
 		parts = append(parts, part)
 	}
 
@@ -258,7 +258,7 @@ func decodeTwoPhaseState[E comparable](b []byte, message string, codec Codec[E],
 		}
 
 		p.entries.meterEntry(b, e)
-		p.raise(e, r.num == 3)
+		p.advance(e, r.num == 3)
 	}
 
 	return finished(&r, p)
@@ -368,7 +368,7 @@ func (p *twoPhaseState[E]) since(digest []byte) (*twoPhaseState[E], error) {
 			delta = p.emptyLike()
 		}
 
-		delta.raise(e, h.value != 0)
+		delta.advance(e, h.value != 0)
 	})
 
 	return delta, nil

@@ -42,11 +42,11 @@ type Keeping struct {
 	Replayed func()
 }
 
-type keepingKey struct{}
+type retentionKey struct{}
 
 // In returns a context that carries k.
 func (k Keeping) In(ctx context.Context) context.Context {
-	return context.WithValue(ctx, keepingKey{}, k)
+	return context.WithValue(ctx, retentionKey{}, k)
 }
 
 // attemptOutcome is what one attempt has found out about all attempts with the same key.
@@ -125,7 +125,7 @@ func inDoubtError(err error) error {
 // context.
 func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID bool) (_ *idempotency.Claim, err error) {
 	once := front.OnceOf(caller)
-	retention := caller.Value(keepingKey{}).(Keeping)
+	retention := caller.Value(retentionKey{}).(Keeping)
 	sessionQuota := v.node.sessionQuota
 
 	if len(once.Key) > maxIdempotencyKey {

@@ -134,6 +134,7 @@ func (f *follower) leave() {
 	}
 }
 
+// request sends a message to the silo, and returns the reply. It retries after a refusal by a quota.
 func request(ctx context.Context, l *attachment, class session.Class, m *exchange.Message) (*exchange.Message, error) {
 	b, err := l.session.Insist(ctx, session.ServiceViews, class, m.Encode())
 	if err != nil {

@@ -133,8 +133,8 @@ func (f *leftGroups) expire(now time.Duration) {
 }
 
 const (
-	maxAdvertBeats   = 15
-	staleAdvertBeats = 4 // older adverts are ignored: a new neighbour has replayed them from its log
+	maxAdvertHeartbeats   = 15
+	staleAdvertHeartbeats = 4 // older adverts are ignored: a new neighbour has replayed them from its log
 )
 
 // advertise makes the leader of each component of a group broadcast its address to all nodes. The payload of an advert is an
@@ -152,7 +152,7 @@ func (h *hyParView) advertise(alone bool) {
 		return
 	}
 
-	h.advertInterval = min(max(2, 2*h.advertInterval), maxAdvertBeats)
+	h.advertInterval = min(max(2, 2*h.advertInterval), maxAdvertHeartbeats)
 	h.advertIn = h.advertInterval
 	m.base.originate(KindAdvert, Encode(m.incarnation, Message{Kind: KindForwardJoin, Group: h.g.id, Peer: m.self, Force: alone}))
 }
@@ -161,7 +161,7 @@ func (h *hyParView) advertise(alone bool) {
 // advertiser that is alone, and otherwise forces a link.
 func (m *Machine) onAdvert(payload []byte, age time.Duration) {
 	_, messages, err := Decode(payload)
-	if err != nil || len(messages) != 1 || age > m.inBeats(staleAdvertBeats) {
+	if err != nil || len(messages) != 1 || age > m.inHeartbeats(staleAdvertHeartbeats) {
 		return
 	}
 

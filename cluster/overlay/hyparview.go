@@ -18,13 +18,13 @@ const (
 	// A shuffle lists the node itself, shuffleActive neighbours, and shufflePassive passive peers.
 	shuffleActive, shufflePassive = 3, 4
 
-	shuffleBeats      = 10
-	fillBeats         = 5  // the interval between requests for the last missing link
-	leaderBeats       = 20 // a leader with no sign of life for this long is forgotten
-	stableLeaderBeats = 6  // how long a node must have had its leader before it treats a different leader as a sign of a partition
-	minProbeBeats     = 4
-	maxProbeBeats     = 32
-	minJoinQuota      = 4
+	shuffleHeartbeats      = 10
+	fillHeartbeats         = 5  // the interval between requests for the last missing link
+	leaderHeartbeats       = 20 // a leader with no sign of life for this long is forgotten
+	stableLeaderHeartbeats = 6  // how long a node must have had its leader before it treats a different leader as a sign of a partition
+	minProbeHeartbeats     = 4
+	maxProbeHeartbeats     = 32
+	minJoinQuota           = 4
 )
 
 // hyParView keeps Config.Active links, and passive peers to replace them. It adds three things to the paper.
@@ -41,8 +41,8 @@ const (
 type hyParView struct {
 	g             *group
 	passive       []Peer
-	beats         int
-	fastFillUntil int // after a lost link, the last missing link is requested at each heartbeat, up to this value of beats
+	heartbeats    int
+	fastFillUntil int // after a lost link, the last missing link is requested at each heartbeat, up to this value of heartbeats
 
 	joining Peer // the contact that has not answered yet
 
@@ -64,7 +64,7 @@ type hyParView struct {
 }
 
 func newHyParView(g *group) *hyParView {
-	return &hyParView{g: g, leader: g.m.self.ID, leaderSince: g.m.now, probeIn: minProbeBeats, probeInterval: minProbeBeats}
+	return &hyParView{g: g, leader: g.m.self.ID, leaderSince: g.m.now, probeIn: minProbeHeartbeats, probeInterval: minProbeHeartbeats}
 }
 
 // freeLinks returns how many more links the node may have. Pending requests count as links, and links to clients do not.
@@ -142,18 +142,18 @@ func (h *hyParView) linked(l *link) {
 func (h *hyParView) unlinked(p Peer, reason Reason) {
 	if reason == Failed || reason == Left {
 		h.passive = without(h.passive, p.ID)
-		h.fastFillUntil = h.beats + fillBeats
+		h.fastFillUntil = h.heartbeats + fillHeartbeats
 	} else if l := h.g.m.base.link(p.ID); l == nil || !l.client {
 		h.addPassive(p)
 	}
 }
 
-func (h *hyParView) beat() Message {
+func (h *hyParView) heartbeat() Message {
 	g := h.g
 	m := h.g.m
-	h.beats++
+	h.heartbeats++
 	alone := len(g.peers(0)) == 0
-	if alone || m.now-h.leaderSeenAt > m.inBeats(leaderBeats) {
+	if alone || m.now-h.leaderSeenAt > m.inHeartbeats(leaderHeartbeats) {
 		h.setLeader(m.self.ID, m.now)
 	}
 	if h.leader == m.self.ID {
@@ -161,7 +161,7 @@ func (h *hyParView) beat() Message {
 	}
 
 	h.fill()
-	if h.beats%shuffleBeats == 0 || h.beats < shuffleBeats && h.beats%2 == 0 {
+	if h.heartbeats%shuffleHeartbeats == 0 || h.heartbeats < shuffleHeartbeats && h.heartbeats%2 == 0 {
 		for _, p := range m.sample(g.peers(0), 1) {
 			g.send(p, Message{Kind: KindShuffle, Peer: m.self, Peers: h.samplePeers(p.ID), Hops: shuffleWalkHops})
 		}
@@ -177,7 +177,7 @@ func (h *hyParView) beat() Message {
 }
 
 // fill asks passive peers for the missing links. It forces a link only while two or more are missing, because a forced request
-// may bring two. The last link is requested without force, and only every fillBeats heartbeats unless a link was lost recently.
+// may bring two. The last link is requested without force, and only every fillHeartbeats heartbeats unless a link was lost recently.
 func (h *hyParView) fill() {
 	if h.missingLinks() <= 0 {
 		return
@@ -185,7 +185,7 @@ func (h *hyParView) fill() {
 
 	for _, p := range slices.Clone(h.g.m.sample(h.passive, h.g.m.cfg.Active)) {
 		n := h.missingLinks()
-		if n <= 0 || n == 1 && h.beats%fillBeats != 0 && h.beats > h.fastFillUntil {
+		if n <= 0 || n == 1 && h.heartbeats%fillHeartbeats != 0 && h.heartbeats > h.fastFillUntil {
 			return
 		}
 		h.g.request(p, n > 1)
@@ -210,7 +210,7 @@ func (h *hyParView) askContacts(alone bool) {
 	}
 
 	if h.leader != m.self.ID {
-		h.probeInterval = min(2*h.probeInterval, maxProbeBeats)
+		h.probeInterval = min(2*h.probeInterval, maxProbeHeartbeats)
 	}
 
 	h.probeIn = h.probeInterval
@@ -222,16 +222,16 @@ func (h *hyParView) setLeader(leader machine.NodeID, seenAt time.Duration) {
 	if leader != h.leader {
 		h.leader = leader
 		h.leaderSince = h.g.m.now
-		h.probeIn = h.g.m.rand.IntN(minProbeBeats)
-		h.probeInterval = minProbeBeats
+		h.probeIn = h.g.m.rand.IntN(minProbeHeartbeats)
+		h.probeInterval = minProbeHeartbeats
 	}
 
 	h.leaderSeenAt = seenAt
 }
 
-// hasStableLeader reports whether the node has had its leader for stableLeaderBeats.
+// hasStableLeader reports whether the node has had its leader for stableLeaderHeartbeats.
 func (h *hyParView) hasStableLeader() bool {
-	return h.g.m.now-h.leaderSince >= h.g.m.inBeats(stableLeaderBeats)
+	return h.g.m.now-h.leaderSince >= h.g.m.inHeartbeats(stableLeaderHeartbeats)
 }
 
 // samplePeers returns a random sample of this node's neighbours and passive peers.
@@ -248,7 +248,7 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 		// Each hop adds to the age, so that the id of a dead leader cannot circulate forever.
 		seenAt := m.now - msg.Age - m.cfg.Heartbeat/8
 		// Adopt a leader with a lower id, or newer information about the current one, unless that information is too old.
-		if id := msg.Peer.ID; id != 0 && m.now-seenAt < m.inBeats(leaderBeats) && (id < h.leader || id == h.leader && seenAt > h.leaderSeenAt) {
+		if id := msg.Peer.ID; id != 0 && m.now-seenAt < m.inHeartbeats(leaderHeartbeats) && (id < h.leader || id == h.leader && seenAt > h.leaderSeenAt) {
 			h.setLeader(id, seenAt)
 		}
 	case KindJoin:

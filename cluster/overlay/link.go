@@ -10,8 +10,8 @@ import (
 
 // This file creates, maintains and ends the links of a group, in the same way for all memberships. One node sends a request, the
 // other replies with an accept, and the first then sends a heartbeat. Each end reports Up when it knows that the other has the
-// link too (confirm). Machine.handle calls the on… methods with the messages. Machine.beat calls beat, which drops the silent
-// links.
+// link too (confirm). Machine.handle calls the on… methods with the messages. Machine.onHeartbeatTimer calls
+// group.onHeartbeatTimer, which drops the silent links.
 
 // link is this node's end of a link in one group. It is up once both ends have heard each other.
 type link struct {
@@ -41,9 +41,9 @@ type lostPeer struct {
 }
 
 const (
-	maxLost       = 8
-	lostBeats     = 3600 // how long a lost neighbour is retried
-	maxRetryBeats = 8    // the longest interval between two attempts
+	maxLost            = 8
+	lostHeartbeats     = 3600 // how long a lost neighbour is retried
+	maxRetryHeartbeats = 8    // the longest interval between two attempts
 )
 
 // membership chooses the links of a group. The group creates and maintains them.
@@ -59,8 +59,8 @@ type membership interface {
 	// linked is called when a link is up, and unlinked when a link has ended or could not be established.
 	linked(l *link)
 	unlinked(p Peer, reason Reason)
-	// beat is called at each heartbeat, and returns the heartbeat to send.
-	beat() Message
+	// heartbeat is called at each heartbeat, and returns the heartbeat to send.
+	heartbeat() Message
 	// handle is called with heartbeats, and with the messages that are specific to memberships.
 	handle(from Peer, msg *Message)
 }
@@ -256,9 +256,9 @@ func (g *group) leave() {
 	g.membership = g.newMembership()
 }
 
-// beat drops silent links and unanswered requests, and sends a heartbeat and any due acknowledgements and announcements on each
-// link.
-func (g *group) beat() {
+// onHeartbeatTimer drops silent links and unanswered requests, and sends a heartbeat and any due acknowledgements and
+// announcements on each link.
+func (g *group) onHeartbeatTimer() {
 	m := g.m
 	for i := len(g.links) - 1; i >= 0; i-- {
 		if l := g.links[i]; m.now-l.lastHeard >= m.cfg.Timeout {
@@ -277,7 +277,7 @@ func (g *group) beat() {
 		g.pending = nil
 	}
 
-	heartbeat := g.membership.beat()
+	heartbeat := g.membership.heartbeat()
 	g.retryLost()
 
 	for _, l := range g.links {
@@ -289,13 +289,13 @@ func (g *group) beat() {
 
 // retryLost asks the lost neighbours for a link, one at a time, at growing intervals.
 func (g *group) retryLost() {
-	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return g.m.now-p.at > g.m.inBeats(lostBeats) })
+	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return g.m.now-p.at > g.m.inHeartbeats(lostHeartbeats) })
 	g.retryIn--
 	if g.retryIn > 0 || len(g.lost) == 0 {
 		return
 	}
 
-	g.retryInterval = min(g.retryInterval+1, maxRetryBeats)
+	g.retryInterval = min(g.retryInterval+1, maxRetryHeartbeats)
 	g.retryIn = g.retryInterval
 	if len(g.links) == 0 {
 		g.retryIn = 1

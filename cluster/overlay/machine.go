@@ -36,10 +36,10 @@ type Machine struct {
 	faults      faults
 	stats       Stats
 
-	started  bool
-	beats    int           // heartbeats so far
-	nextBeat time.Duration // when the next heartbeat is due
-	wake     time.Duration // the time that the last Wake asked for, until its Tick arrives
+	started       bool
+	heartbeats    int           // heartbeats so far
+	nextHeartbeat time.Duration // when the next heartbeat is due
+	wake          time.Duration // the time that the last Wake asked for, until its Tick arrives
 
 	// These fields belong to the current step.
 	now     time.Duration
@@ -85,7 +85,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	m.now = now
 	m.out = out
 	if !m.started {
-		m.started, m.nextBeat = true, now+m.jitter(m.cfg.Heartbeat)
+		m.started, m.nextHeartbeat = true, now+m.jitter(m.cfg.Heartbeat)
 	}
 	if err := m.handleInput(in); err != nil {
 		m.emit(Refused{fmt.Errorf("overlay: %w", err)})
@@ -218,8 +218,8 @@ func tooLarge(size, limit int) error {
 func (m *Machine) tick() {
 	m.wake = never // each tick is answered by a Wake
 	m.releaseDelayed()
-	if m.nextBeat <= m.now {
-		m.beat()
+	if m.nextHeartbeat <= m.now {
+		m.onHeartbeatTimer()
 	}
 
 	for _, g := range m.groups {
@@ -232,8 +232,8 @@ func (m *Machine) tick() {
 	}
 }
 
-func (m *Machine) beat() {
-	if late := m.now - m.nextBeat; late > m.cfg.Heartbeat {
+func (m *Machine) onHeartbeatTimer() {
+	if late := m.now - m.nextHeartbeat; late > m.cfg.Heartbeat {
 		// This node was paused. Its neighbours' messages may still be waiting to be read.
 		for _, g := range m.groups {
 			for _, l := range g.links {
@@ -242,25 +242,25 @@ func (m *Machine) beat() {
 		}
 	}
 
-	m.beats++
+	m.heartbeats++
 	m.leftGroups.expire(m.now)
-	m.nextBeat = m.now + m.cfg.Heartbeat
+	m.nextHeartbeat = m.now + m.cfg.Heartbeat
 
 	for _, g := range slices.Clone(m.groups) {
 		g.expire()
 		if !m.left {
-			g.beat()
+			g.onHeartbeatTimer()
 		}
 		m.dropIfUnused(g)
 	}
 
-	if m.beats%reportBeats == 0 && !m.left {
+	if m.heartbeats%reportHeartbeats == 0 && !m.left {
 		m.report()
 	}
 }
 
 func (m *Machine) deadline() time.Duration {
-	next := m.nextBeat
+	next := m.nextHeartbeat
 	for _, g := range m.groups {
 		next = min(next, g.graftAt, g.announceAt)
 	}
@@ -399,8 +399,8 @@ func (m *Machine) jitter(d time.Duration) time.Duration {
 	return time.Duration(m.rand.Int64N(int64(d) + 1))
 }
 
-// inBeats returns the duration of n heartbeats.
-func (m *Machine) inBeats(n int) time.Duration { return time.Duration(n) * m.cfg.Heartbeat }
+// inHeartbeats returns the duration of n heartbeats.
+func (m *Machine) inHeartbeats(n int) time.Duration { return time.Duration(n) * m.cfg.Heartbeat }
 
 // sample returns up to n random elements of peers, which it reorders.
 func (m *Machine) sample(peers []Peer, n int) []Peer {

@@ -15,7 +15,7 @@ func (static) linked(*link)                    {}
 func (static) unlinked(Peer, Reason)           {}
 func (static) handle(Peer, *Message)           {}
 
-func (s static) beat() Message {
+func (s static) heartbeat() Message {
 	for _, p := range s.g.m.contacts {
 		s.g.request(p, true)
 	}
@@ -28,8 +28,8 @@ func (s static) beat() Message {
 type mesh struct{ static }
 
 const (
-	meshShuffleBeats   = 2
-	maxPeersPerMessage = 1024 // a larger mesh is learnt from several messages
+	meshShuffleHeartbeats = 2
+	maxPeersPerMessage    = 1024 // a larger mesh is learnt from several messages
 )
 
 func (s mesh) sampleNeighbours(to Peer) []Peer {
@@ -51,14 +51,14 @@ func (s mesh) learn(peers []Peer, _ Kind) {
 	}
 }
 
-func (s mesh) beat() Message {
-	if m := s.g.m; m.beats%meshShuffleBeats == 0 {
+func (s mesh) heartbeat() Message {
+	if m := s.g.m; m.heartbeats%meshShuffleHeartbeats == 0 {
 		for _, p := range m.sample(s.g.peers(0), 1) {
 			s.g.send(p, Message{Kind: KindShuffle, Peers: s.sampleNeighbours(p)})
 		}
 	}
 
-	return s.static.beat()
+	return s.static.heartbeat()
 }
 
 func (s mesh) handle(from Peer, msg *Message) {
@@ -78,7 +78,7 @@ func (s viaServer) admits(from Peer, _ *Message) bool {
 
 func (s viaServer) linked(l *link) { s.g.lost = nil }
 
-func (s viaServer) beat() Message {
+func (s viaServer) heartbeat() Message {
 	if g := s.g; len(g.links)+len(g.pending) == 0 {
 		g.lost = nil
 		for _, p := range g.m.sample(g.m.base.peers(0), 1) {

@@ -9,17 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file watches the links of an overlay. Every reportBeats heartbeats, each node sends its links to its monitors (report),
+// This file watches the links of an overlay. Every reportHeartbeats heartbeats, each node sends its links to its monitors (report),
 // and a node that is a monitor runs a scan. A scan builds a Snapshot of the latest reports, and analyses it (snapshot.go). It
 // raises an Alert for each problem that has persisted, orders links that repair it, and keeps the snapshot if it is new.
 
 const (
-	reportBeats = 3       // the interval between reports, and between the monitor's scans
-	silentScans = 4       // the scans without a report after which a node counts as silent
-	alertScans  = 3       // the scans that a problem must persist, because reports are from different moments and links change
-	forgetScans = 200     // the scans after which a silent node is forgotten
-	maxWatched  = 1 << 20 // the limit of nodes and links in the current reports, and separately in all snapshots
-	maxRepairs  = 64      // per scan
+	reportHeartbeats = 3       // the interval between reports, and between the monitor's scans
+	silentScans      = 4       // the scans without a report after which a node counts as silent
+	alertScans       = 3       // the scans that a problem must persist, because reports are from different moments and links change
+	forgetScans      = 200     // the scans after which a silent node is forgotten
+	maxWatched       = 1 << 20 // the limit of nodes and links in the current reports, and separately in all snapshots
+	maxRepairs       = 64      // per scan
 )
 
 type monitor struct {
@@ -99,9 +99,9 @@ func (o *monitor) scan() {
 	var silent []Problem
 	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
 		switch w := o.nodes[id]; {
-		case m.now-w.at > m.inBeats(forgetScans*reportBeats):
+		case m.now-w.at > m.inHeartbeats(forgetScans*reportHeartbeats):
 			o.forget(id)
-		case m.now-w.at > m.inBeats(silentScans*reportBeats):
+		case m.now-w.at > m.inHeartbeats(silentScans*reportHeartbeats):
 			silent = append(silent, Problem{Trouble: Silent, Node: w.Peer})
 		default:
 			snapshot.Nodes = append(snapshot.Nodes, w.Report)
@@ -161,7 +161,7 @@ func (o *monitor) alert(problems []Problem) (persistent []Problem) {
 // fresh reports whether a node has reported since about the last scan. It is also true of an unknown node, such as the zero Peer.
 func (o *monitor) fresh(p Peer) bool {
 	w := o.nodes[p.ID]
-	return w == nil || o.m.now-w.at <= o.m.inBeats(reportBeats+1)
+	return w == nil || o.m.now-w.at <= o.m.inHeartbeats(reportHeartbeats+1)
 }
 
 // repair orders a link from each component to the largest, and the missing half of each one-way link.

@@ -32,7 +32,7 @@ type senderState struct {
 
 const (
 	senderRetainFactor = 5        // an idle sender's state is kept for this many times Config.Retain
-	busyBeats          = 2        // a broadcast is refused if it would evict one that is younger than this
+	busyHeartbeats     = 2        // a broadcast is refused if it would evict one that is younger than this
 	maxImmediate       = 64       // the immediate announcements in one burst; the remaining broadcasts are announced together
 	maxGraftBytes      = 1 << 20  // the bytes sent in answer to one graft; the rest is requested again
 	maxPushBytes       = 32 << 20 // the bytes pushed in one step; the rest is announced, and then requested
@@ -79,7 +79,7 @@ func (g *group) expire() {
 		g.log.pop()
 	}
 
-	if m.beats%16 != 0 {
+	if m.heartbeats%16 != 0 {
 		return
 	}
 
@@ -126,7 +126,7 @@ func (m *Machine) broadcast(in Broadcast) error {
 		return fmt.Errorf("broadcast to group %d: %w", in.Group, ErrNotSubscribed)
 	case len(in.Payload) > limit:
 		return tooLarge(len(in.Payload), limit)
-	case g.log.displaces(len(in.Payload), m.cfg.RetainBytes, m.now-m.inBeats(busyBeats)):
+	case g.log.displaces(len(in.Payload), m.cfg.RetainBytes, m.now-m.inHeartbeats(busyHeartbeats)):
 		return ErrBusy
 	}
 

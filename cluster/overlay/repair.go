@@ -16,8 +16,8 @@ import (
 // a tick requests it from a neighbour (graftOverdue).
 
 const (
-	reannounceBeats   = 2 // long enough for an acknowledgement, which travels with a heartbeat
-	fastGraftAttempts = 8 // the number of unanswered grafts after which the interval between grafts grows
+	reannounceHeartbeats = 2 // long enough for an acknowledgement, which travels with a heartbeat
+	fastGraftAttempts    = 8 // the number of unanswered grafts after which the interval between grafts grows
 )
 
 // missingRange is a range of broadcasts that were announced and have not arrived. The missing ranges of a sender are sorted, and
@@ -62,12 +62,12 @@ func (g *group) announceAll() {
 }
 
 // announce announces the log entries from l.announced on to a neighbour, and reports whether it has sent anything. If l.acked has
-// made no progress for reannounceBeats, it starts again from l.acked. It skips entries that have expired, or that came from that
+// made no progress for reannounceHeartbeats, it starts again from l.acked. It skips entries that have expired, or that came from that
 // neighbour. A range with nothing to announce counts as acknowledged, but only if all earlier entries are.
 func (g *group) announce(l *link) bool {
 	m := g.m
 	l.acked = max(l.acked, g.log.first)
-	if l.announced < l.acked || m.now-l.lastProgress > m.inBeats(reannounceBeats) {
+	if l.announced < l.acked || m.now-l.lastProgress > m.inHeartbeats(reannounceHeartbeats) {
 		l.announced = l.acked
 	}
 

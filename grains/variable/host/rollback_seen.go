@@ -217,10 +217,10 @@ func (d *dependencies) remembers(store uint64) bool {
 
 // SeeEntry records the restore epoch and the position of a ledger entry, before its changes are passed to ApplyAt.
 func (h *Host) SeeEntry(restoreEpoch, position uint64) {
-	h.dependencies.seeEntry(restoreEpoch, position)
+	h.dependencies.recordEntry(restoreEpoch, position)
 }
 
-func (d *dependencies) seeEntry(restoreEpoch, position uint64) {
+func (d *dependencies) recordEntry(restoreEpoch, position uint64) {
 	if d.isTrusted() {
 		d.mu.Lock()
 		defer d.mu.Unlock()

@@ -57,7 +57,8 @@ func hookContext(ctx context.Context, from actor.Peer, a *wire.Asked) context.Co
 	return wire.Asking(ctx, a)
 }
 
-// mayAccess asks Config.Authorize. It returns nil, or an error that is wire.ErrDenied.
+// mayAccess asks Config.Authorize, and also refuses the variables that only silos may use. It returns nil, or an error that is
+// wire.ErrDenied.
 func (s *Policy) mayAccess(ctx context.Context, a wire.Access) error {
 	if err := s.Authorize(ctx, a); err != nil {
 		return wire.Denied(a, err)
