@@ -100,9 +100,8 @@
 // the device holds. Unless the group came from a friend (a device of another principal), the device then also shows everything
 // that devices and transactions committed before it. Both guarantees also hold after a lost connection or a crash.
 //
-// These guarantees have a cost, but only for variables and families that a group has ever changed. Updates and first
-// copies of these variables are delayed in the cases below, and Status.Waits reports the cause. The device's own
-// changes are always visible immediately.
+// These guarantees have a cost. For the variables and families that a group has ever changed, updates and first copies are
+// delayed in the cases below, and Status.Waits reports the cause. The device's own changes are always visible immediately.
 //
 //   - The device cannot fetch a variable of which it has a copy, or a new key of a range. The delay begins with the next group,
 //     and also applies to Flush of changes to these variables.
@@ -117,12 +116,12 @@
 //   - The device is offline, and a friend has groups that the device lacks. A variable is accepted only together with the other
 //     variables of those groups: see package friends.
 //
-// In a cluster with groups, a device fetches no variable of any kind while all its earlier replicas are down, because the silos
-// that have replaced them may lack commits. Nor is a range listed while the silos that are down could be all replicas of one key.
-// Start those silos, or remove them.
-//
 // A silo that starts, or catches up from a snapshot, does not know which groups the snapshot contains. So its devices
 // compare all their copies again, and the snapshot counts as a group in this list.
+//
+// Other variables have one cost, from the cluster's first group on. While a silo is down, a device fetches no variable whose
+// earlier replicas are all down or have left, because the silos that have replaced them may lack commits. Nor is a range listed
+// while that could be true of one of its keys. Start the silos that are down, or remove them.
 //
 // A group does not guarantee the following:
 //

@@ -421,6 +421,12 @@ func consumeRequest(b []byte, v *request) (err error) {
 			}
 			v.guarantees.catchUp = wire.Level(raw)
 		case 44:
+			if len(v.listedBy) >= maxListedBy {
+				return f.Errorf("more than %d listed by", maxListedBy)
+			}
+			if v.listedBy, err = wire.Roomy(v.listedBy, b, f); err != nil {
+				return err
+			}
 			raw, bad := f.Bytes()
 			if bad != nil {
 				return bad

@@ -134,3 +134,53 @@ func TestAValidatedPrefixIsListedWhileNewReplicasCatchUp(t *testing.T) {
 		})
 	}
 }
+
+// A silo without a directory is a new store at each start.
+func TestAValidatedPrefixIsListedAfterSilosHaveJoinedAndDiedInTurn(t *testing.T) {
+	t.Parallel()
+	simulate(t, 6, func(t *testing.T, w *world) {
+		setMembers := func(states ...view.State) {
+			v := w.views.Current()
+			members := make([]view.Member, len(states))
+			for i, state := range states {
+				members[i] = view.Member{Run: view.Run{ID: w.nodes[i].id, Incarnation: w.nodes[i].incarnation}, State: state}
+			}
+
+			w.views.Set(view.Frozen(v.Number+1, nil, members...))
+			time.Sleep(2 * replacedViewTTL)
+		}
+		const up, down = view.Active, view.Dead
+
+		setMembers(up, up, up)
+		w.commitAdd("a", theBag)
+
+		w.refuse(func(r request) bool { return r.op == opReplicaHashes }) // Each silo dies before the collectors have finished.
+		setMembers(up, up, up, up)
+		setMembers(up, up, up, down, up)
+		setMembers(up, up, up, down, down, up)
+		setMembers(up, up, up, down, down, down)
+
+		keys, err := newInterests(t, w.host(0)).KeysUnder(validatedContext(t), wire.NewID(theBag.Kind(), ""), 10, 1, false)
+		require.NoError(t, err)
+		require.Equal(t, []string{theBag.Key()}, keys)
+	})
+}
+
+func TestAValidatedPrefixOmitsTheStaleCopyOfAFormerReplica(t *testing.T) {
+	t.Parallel()
+	simulate(t, 5, func(t *testing.T, w *world) {
+		id, old, _ := w.displaced()
+		bag := bags.At(w.client(), id.Key())
+		require.NoError(t, bag.Add(t.Context(), "a"))
+		time.Sleep(time.Second)
+
+		w.keep(0, 1, 2, 3, 4)
+		time.Sleep(2 * replacedViewTTL)
+		require.NoError(t, bag.Remove(t.Context(), "a"))
+		time.Sleep(time.Second)
+
+		keys, err := newInterests(t, w.host(old)).KeysUnder(validatedContext(t), wire.NewID(id.Kind(), ""), 10, 0, false)
+		require.NoError(t, err)
+		require.Empty(t, keys)
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"math"
 	"slices"
 	"sort"
@@ -130,7 +131,8 @@ var errNoMembership = fmt.Errorf("the silo does not know the membership yet: %w"
 //
 // The error is a wire.ErrTooLarge if there are more than maxKeys keys. KeysUnder also fails if the silos that did not answer
 // could be all replicas of some key. If the consistency of ctx is Validated, the list reflects every commit up to after, so
-// KeysUnder also fails if they could be all earlier replicas of some key.
+// KeysUnder also fails if they could be all earlier replicas of some key. While a store does not answer, that list may also have
+// keys that have become empty.
 func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int, after uint64, emptied bool) (keys []string, _ error) {
 	k, err := kindOf(in.host.cfg.Kinds, prefix.Kind())
 	if err != nil {
@@ -151,43 +153,48 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 	in.prefixes.Put(prefix, in.serial)
 	in.mu.Unlock()
 
-	r.validated = wire.ConsistencyOf(ctx).Validated
-	if r.validated { // The checks below rely on the replicas of this view: see viewRange.
+	validated := wire.ConsistencyOf(ctx).Validated
+	if validated { // The checks below rely on the replicas of this view: see viewRange.
 		r.before = min(placement.history.current().first, v.Number)
 		r.after = v.Number
 	}
 
-	keys, unavailable, err := in.keysAtAll(ctx, v, k, r)
+	keys, failures := in.keysAtAll(ctx, v, k, r)
 
-	// If every store has answered, one of them has each commit. Otherwise the silos are asked again. Each refuses if a commit to
-	// one of its variables may be only at the stores that have not answered.
-	allStoresAnswered := err == nil && len(in.host.cfg.storesWithData(v)) == len(v.Keepers())
-	if r.validated && !allStoresAnswered {
+	// If every store has answered, one of them has each commit. Otherwise the silos are asked again, and all that have answered must
+	// answer again. Each refuses if a commit to one of its variables may be only at the other stores.
+	allStoresAnswered := len(failures) == 0 && len(in.host.cfg.storesWithData(v)) == len(v.Keepers())
+	if validated && !allStoresAnswered {
 		r.required = after
 		for _, m := range v.Keepers() {
-			if !slices.Contains(unavailable, m.ID) {
+			if _, failed := failures[m.ID]; !failed {
 				r.listedBy = append(r.listedBy, string(m.ID))
 			}
 		}
 
-		var moreKeys []string
-		moreKeys, unavailable, err = in.keysAtAll(ctx, v, k, r)
-		keys = mergeSorted(keys, moreKeys, strings.Compare)
+		keys, failures = in.keysAtAll(ctx, v, k, r)
+		for _, silo := range r.listedBy {
+			if err := failures[view.SiloID(silo)]; err != nil {
+				return nil, fmt.Errorf("some keys may be missing: %s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+			}
+		}
 	}
 
+	unavailable := slices.Sorted(maps.Keys(failures))
 	switch {
 	case len(keys) > maxKeys:
 		return nil, fmt.Errorf("%w: more than %d keys have the prefix. Use a longer one", wire.ErrTooLarge, maxKeys)
-	case err != nil && mayHoldAllReplicas(v, k, unavailable):
-		return nil, fmt.Errorf("no replica of some keys answers: %s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	case len(unavailable) > 0 && mayHoldAllReplicas(v, k, unavailable):
+		cause := wire.WithoutFate(failures[unavailable[0]].Error())
+		return nil, fmt.Errorf("no replica of some keys answers: %s: %w", cause, wire.ErrNotExecuted)
 	}
 
 	return keys, nil
 }
 
-// keysAtAll sends an opPrefix to all storage silos of a view, and merges their keys. It also returns the silos that have failed,
-// and the error of one of them.
-func (in *Interests) keysAtAll(ctx context.Context, v *view.Table, k *wire.VariableKind, r request) (keys []string, unavailable []view.SiloID, err error) {
+// keysAtAll sends an opPrefix to all storage silos of a view, and merges their keys. It also returns the error of each silo that has
+// failed.
+func (in *Interests) keysAtAll(ctx context.Context, v *view.Table, k *wire.VariableKind, r request) (keys []string, failures map[view.SiloID]error) {
 	type answer struct {
 		silo view.SiloID
 		keys []string
@@ -203,16 +210,16 @@ func (in *Interests) keysAtAll(ctx context.Context, v *view.Table, k *wire.Varia
 		}()
 	}
 
+	failures = map[view.SiloID]error{}
 	for range storageSilos {
 		a := <-answers
 		keys = mergeSorted(keys, a.keys, strings.Compare)
 		if a.err != nil {
-			unavailable = append(unavailable, a.silo)
-			err = a.err
+			failures[a.silo] = a.err
 		}
 	}
 
-	return keys, unavailable, err
+	return keys, failures
 }
 
 // keysAt sends an opPrefix to one silo, and subscribes to its later changes.
@@ -361,9 +368,9 @@ func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 		l = hashListing
 	}
 
-	// A validated list has all variables here, because this silo may be the only one that has a commit. Any other list has those
-	// that this silo holds, or is still handing over.
-	if !r.validated {
+	// A list has the variables that this silo holds, or is still handing over. If the requester cannot reach all stores, the list
+	// has the stale copies too, because one of them may be the only reachable copy of a commit.
+	if r.required == 0 {
 		l = ls.restrictToHeld(l, k, r.kind, true)
 	}
 

@@ -107,8 +107,8 @@ func (h *history) mayBeReleased(silo view.Member, index int) bool {
 }
 
 // mayLackCommits is the counterpart of hasCommits for a listing, which cannot ask about single variables. It reports whether all
-// earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet, and whose keys
-// the requester does not have either. That covers only the variables of which this silo is a replica, so it also reports true if
+// earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet, and which do not
+// list their keys for the requester either. That covers only the variables of which this silo is a replica, so it also reports true if
 // the requester may see other replicas.
 func (ls *lister) mayLackCommits(r request) bool {
 	placement := ls.placement.Load()
@@ -146,10 +146,23 @@ func (ls *lister) mayLackCommits(r request) bool {
 		}
 	}
 
-	// The replicas of epochs before the history are unknown, so any store may have been one.
+	// The replicas of epochs before the history are unknown, so any store of that time may have been one.
 	knowsAllEpochs := epochHistory.complete && epochHistory.epochs[0].first == 0
+	oldStores := slices.DeleteFunc(ls.cfg.storesWithData(placement.view), epochHistory.hasSeenJoin)
 
-	return !knowsAllEpochs && mayHoldAll(placement.view, ls.cfg.storesWithData(placement.view), len(epochHistory.epochs)-1)
+	return !knowsAllEpochs && mayHoldAll(placement.view, oldStores, len(epochHistory.epochs)-1)
+}
+
+// hasSeenJoin reports whether a silo has joined since the first epoch of the history, and the history has every epoch in which it
+// was a storage silo.
+func (h *history) hasSeenJoin(silo view.Member) bool {
+	_, wasMember := h.epochs[0].last.Member(silo.ID)
+	hasSilo := func(e epoch) bool {
+		m, _ := e.last.Member(silo.ID)
+		return m.Keeps()
+	}
+
+	return h.complete && !wasMember && slices.ContainsFunc(h.epochs[1:], hasSilo)
 }
 
 // observesPast reports whether the effect of a transaction's operation depends on earlier commits. The effect of an addition to a

@@ -61,6 +61,9 @@ const (
 // maxFollowed bounds the kinds that one silo follows.
 const maxFollowed = 1 << 12
 
+// maxListedBy bounds request.listedBy. It is more than the live members that a view can have.
+const maxListedBy = 1 << 12
+
 // request is one request to a host.
 //
 //pb:options decode=decodeRequest wrap=badRequest
@@ -93,7 +96,7 @@ type request struct {
 
 	positionOnly bool `pb:"37"` // for opRead: the reply needs no state
 
-	listedBy []string `pb:"44"` // for opPrefix: the ids of the silos whose keys the requester already has
+	listedBy []string `pb:"44,limit=maxListedBy,roomy"` // for opPrefix: the ids of the silos that all list their keys for the requester
 }
 
 func (r request) append(b []byte) []byte {
