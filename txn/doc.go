@@ -84,6 +84,8 @@
 // In a cluster with several ledgers, a transaction that spans them uses two-phase commit, and keeps its locks until it
 // is decided, but for one second at most.
 //
+// Package txn/host coordinates the attempts of a transaction, and package txn/commit is the ledger's state machine.
+//
 // # Busy grains
 //
 // Conflicting transactions run serially instead of aborting each other, if all their grains are on the same silo. A transaction

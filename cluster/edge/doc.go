@@ -119,9 +119,9 @@
 // A silo that starts, or catches up from a snapshot, does not know which groups the snapshot contains. So its devices
 // compare all their copies again, and the snapshot counts as a group in this list.
 //
-// Other variables have one cost, from the cluster's first group on. While a silo is down, a device fetches no variable whose
-// earlier replicas are all down or have left, because the silos that have replaced them may lack commits. Nor is a range listed
-// while that could be true of one of its keys. Start the silos that are down, or remove them.
+// All variables have one further cost, from the cluster's first group on. While a silo is down, a device does not fetch a variable
+// if the silos that used to store it are all down or have left. The silos that have replaced them may lack commits. Nor is a
+// range listed while that could be true of one of its keys. Start the silos that are down, or remove them.
 //
 // A group does not guarantee the following:
 //
