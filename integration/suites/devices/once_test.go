@@ -25,8 +25,9 @@ func TestATakeThatWasRefusedTakesNothingLater(t *testing.T) {
 		ctx := t.Context()
 		c.Delay(0, 2, 1500*time.Millisecond)
 
+		// Only a take whose replica is silo 2 is repeated. Placement is random, so twelve keys may have no such replica.
 		repeated := 0
-		for key := range 12 { // the replica of some is silo 2
+		for key := 0; key < 12 || repeated == 0 && key < 60; key++ {
 			seats := func(at variable.Place) *variable.BoundedCounterHandle { return Seats.At(at, fmt.Sprint(key)) }
 			var dials atomic.Int32
 			first := c.Silo(0).EdgePipe("ada")
