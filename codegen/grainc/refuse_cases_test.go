@@ -810,8 +810,8 @@ type L struct { B *crdt.Counter }`,
 	{"unknown", `type X interface { grains.Keyed[string]; F(ctx context.Context, a []grains.Unknown, s S) error }
 type S struct { grains.Unknown; Rest grains.Unknown }`,
 		[]string{
-			"argument a of X.F: a grains.Unknown keeps what is unknown of the struct that it is a field of: embed it in a struct",
-			"argument s of X.F: S has two fields for what is unknown, Unknown and Rest: one keeps all",
+			"argument a of X.F: a grains.Unknown keeps the unknown fields of the struct that contains it: embed it in a struct",
+			"argument s of X.F: S has two fields of type grains.Unknown, Unknown and Rest: keep only one",
 		}},
 	{"indexed", `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type S struct {

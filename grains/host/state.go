@@ -154,7 +154,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), errNoDeletes)
 	}
 
-	if t.branch != nil { // otherwise the transaction has begun in t, and holds it
+	if t.branch != nil { // Keep other turns from beginning. A transaction that has begun in t already does so.
 		if !t.hold() {
 			return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), wire.ErrTurnOver)
 		}
@@ -209,7 +209,7 @@ func (a *activation) reportOwn(t *turn, branch *link.Branch) {
 
 	a.report(branch)
 
-	// No call is nested in a hook. So its transaction may have stored a durable call at the secondary activation.
+	// No call is nested in a hook. So its transaction may have used both the primary and the secondary activation, for a durable call.
 	if t.isHook() {
 		restrictIfBothUsed(a, branch)
 	}

@@ -18,7 +18,7 @@ import (
 //	})
 //
 // A change is made on this node, on a copy of the state. The result is a draft (package crdt): a delta without a replica id. It
-// is sent to a replica, which puts its own id and time into it. So a lattice whose deltas carry dots, rows of a counter or
+// is sent to a replica, which puts its own id and time into it. So a lattice whose deltas carry dots, per-replica counts or
 // timestamps must be a [crdt.Operation]. All types of package crdt are, and so are generated structs. Any other lattice can be a
 // variable too, if its deltas need no identity. But it cannot be part of another lattice, nor be changed in a transaction: see
 // [crdt.NoEffect] and [NotInBlock].

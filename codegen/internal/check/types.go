@@ -109,7 +109,7 @@ func (ts *Types) fillNamed(typ *Type, n *types.Named) (*encodingError, bool) {
 	}
 
 	if isUnknown(n) {
-		return encodingErrorf("a grains.Unknown keeps what is unknown of the struct that it is a field of: embed it in a struct"), true
+		return encodingErrorf("a grains.Unknown keeps the unknown fields of the struct that contains it: embed it in a struct"), true
 	}
 	if pkg != ts.pkg && !n.Obj().Exported() {
 		return encodingErrorf("type %s of another package is not exported, so generated code cannot name it: export it, or use a type of your own",
@@ -258,7 +258,7 @@ func (ts *Types) fillStruct(typ *Type, u *types.Struct, typeName string) *encodi
 
 		if isUnknown(f.Type()) && (f.Exported() || f.Pkg() == ts.pkg) {
 			if typ.Unknown != "" {
-				return encodingErrorf("%s has two fields for what is unknown, %s and %s: one keeps all", typeName, typ.Unknown, f.Name())
+				return encodingErrorf("%s has two fields of type grains.Unknown, %s and %s: keep only one", typeName, typ.Unknown, f.Name())
 			}
 			typ.Unknown = f.Name()
 			continue
