@@ -72,6 +72,24 @@ func (h *Host) awaitRegion(ctx context.Context, k *wire.VariableKind, id wire.ID
 	return nil
 }
 
+// awaitRegionAtReplica is awaitRegion for an operation that this silo serves as a replica. A new region waits for long, and its
+// silos join meanwhile. So this silo may have ceased to be a replica, and omitted the writes for which it has waited.
+func (h *Host) awaitRegionAtReplica(ctx context.Context, t target, d guarantees) error {
+	if !t.kind.Global {
+		return nil
+	}
+	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
+		return err
+	}
+
+	// A silo that was not a replica before the wait acts as a proxy, or has the receipt of a retried write.
+	if h.placement.Load() == t.placement || !isReplica(t.placement.view, t.kind, t.id, h.cfg.Self) {
+		return nil
+	}
+
+	return h.placer.checkStillServes(t.kind, t.id)
+}
+
 // awaitLedger waits briefly until the local variables reflect the ledger up to pos.
 func (h *Host) awaitLedger(ctx context.Context, pos uint64) error {
 	if !h.position.await(ctx, pos) {
