@@ -143,12 +143,14 @@ func (w *world) checkLoss(p *linked.Process, t *token, applied uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	// A restore may bring writes back, so a later restored cluster does not count either.
+	// A restore may bring writes back, so a later restored cluster does not count either. Nor does a cluster that has replaced the
+	// silo's own, because the two are never linked.
 	linkedClusters := slices.DeleteFunc(w.current(), func(c *linked.Cluster) bool {
 		isRemoved := w.histories[p.Cluster].hasRemovedSince(c.Region, applied)
 		isRestoredLater := w.histories[c].restoredFrom != nil && c.Began.After(p.Cluster.Began)
+		isSuccessor := c.Region == p.Cluster.Region && c != p.Cluster
 
-		return isRemoved || isRestoredLater
+		return isRemoved || isRestoredLater || isSuccessor
 	})
 
 	if len(missingEntries(t, linkedClusters)) == 0 {

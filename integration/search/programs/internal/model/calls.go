@@ -81,7 +81,12 @@ func (c *checker) refusalsOfCall(f frame, step *program.Step, record *program.Re
 	if step.Has(program.LargeArgument) {
 		r.require(failure(program.TooLarge | program.NotExecuted))
 	}
-	if isCycle(f, step) {
+
+	switch {
+	case !isCycle(f, step):
+	case f.isAbandoned && record.Expired: // The turn may have stopped waiting at the deadline, and ended before this call arrived.
+		r.allow(failure(program.Cycle))
+	default:
 		r.require(failure(program.Cycle))
 	}
 
