@@ -102,7 +102,18 @@ func (c *Client) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, u
 
 // Keys returns the sorted keys of a family's non-empty variables. See Host.Keys.
 func (c *Client) Keys(ctx context.Context, family string) ([]string, error) {
-	return c.keys(ctx, family, "", 0, nil)
+	for {
+		before := c.views.Current()
+		keys, err := c.keys(ctx, family, "", 0, nil)
+		if err != nil || before == nil || !c.kinds[family].Variable().Global {
+			return keys, err
+		}
+
+		// The silos may have waited for a new region to catch up, while silos that were not asked have taken over some keys.
+		if c.views.Current().SameKeepers(before) {
+			return keys, nil
+		}
+	}
 }
 
 // RemoteHashes returns the result of Host.Hashes at the given silo.

@@ -72,8 +72,9 @@ func (h *Host) awaitRegion(ctx context.Context, k *wire.VariableKind, id wire.ID
 	return nil
 }
 
-// awaitRegionAtReplica is awaitRegion for an operation that this silo serves as a replica. A new region waits for long, and its
-// silos join meanwhile. So this silo may have ceased to be a replica, and omitted the writes for which it has waited.
+// awaitRegionAtReplica is awaitRegion for a read that this silo serves as a replica. A new region waits for long, and its silos
+// join meanwhile. So this silo may have ceased to be a replica, and omitted the writes for which it has waited. The error is then
+// a *NotCounted, which makes the caller choose a replica again.
 func (h *Host) awaitRegionAtReplica(ctx context.Context, t target, d guarantees) error {
 	if !t.kind.Global {
 		return nil
@@ -82,12 +83,11 @@ func (h *Host) awaitRegionAtReplica(ctx context.Context, t target, d guarantees)
 		return err
 	}
 
-	// A silo that was not a replica before the wait acts as a proxy, or has the receipt of a retried write.
-	if h.placement.Load() == t.placement || !isReplica(t.placement.view, t.kind, t.id, h.cfg.Self) {
-		return nil
+	if h.placement.Load() != t.placement && h.placer.checkStillServes(t.kind, t.id) != nil {
+		return &NotCounted{t.id, h.cfg.Self}
 	}
 
-	return h.placer.checkStillServes(t.kind, t.id)
+	return nil
 }
 
 // awaitLedger waits briefly until the local variables reflect the ledger up to pos.

@@ -152,7 +152,7 @@ func (h *Host) writeWithGuarantees(ctx context.Context, t target, d guarantees, 
 		defer done()
 	}
 
-	if err := h.awaitRegionAtReplica(ctx, t, d); err != nil {
+	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
 		return nil, err
 	}
 	if err := h.catchUpForProcess(ctx, t, d); err != nil {

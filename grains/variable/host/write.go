@@ -124,7 +124,11 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 
 	appliedPos = h.position.now()
 	t := target{h.placement.Load(), k, id}
-	if inTransaction && !t.canIgnoreEarlierEpochs() && observesPast(k.Lattice, op) {
+
+	// Outside of transactions, the state of any replica suffices. But this silo may have ceased to be one while it waited, or it
+	// may serve a retry or act as a proxy.
+	needsCommits := inTransaction || h.placer.checkServes(t) != nil
+	if needsCommits && !t.canIgnoreEarlierEpochs() && observesPast(k.Lattice, op) {
 		if err := h.fetchCommitted(ctx, t); err != nil {
 			return nil, 0, err
 		}

@@ -111,6 +111,7 @@ func (f *frame) exit() {
 func (f *frame) arrive(ctx context.Context, execution *program.Execution, at time.Time) {
 	saw := program.Arrival{RequestValue: requestValue.Of(ctx), ZoneOffset: zoneOffset(at)}
 	saw.PlainValue, _ = ctx.Value(plainValueKey{}).(string)
+	saw.AtDeadline = !f.deadline.IsZero() && !time.Now().Before(f.deadline)
 	if f.worker != nil {
 		saw.Grain = f.worker.index()
 	}

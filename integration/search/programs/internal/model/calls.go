@@ -82,11 +82,9 @@ func (c *checker) refusalsOfCall(f frame, step *program.Step, record *program.Re
 		r.require(failure(program.TooLarge | program.NotExecuted))
 	}
 
-	switch {
-	case !isCycle(f, step):
-	case f.isAbandoned && record.Expired: // The turn may have stopped waiting at the deadline, and ended before this call arrived.
-		r.allow(failure(program.Cycle))
-	default:
+	// At the deadline, a turn may stop waiting and end before the call arrives. Then the call is no cycle.
+	mayHaveOutlastedTurn := f.isAbandoned && len(record.Executions) > 0 && record.Executions[0].Saw.AtDeadline
+	if isCycle(f, step) && !mayHaveOutlastedTurn {
 		r.require(failure(program.Cycle))
 	}
 

@@ -45,6 +45,8 @@ type Arrival struct {
 	RequestValue, PlainValue string
 	// ZoneOffset is that of the time in the argument, in seconds.
 	ZoneOffset int
+	// AtDeadline is set if the body began at the deadline, or later.
+	AtDeadline bool
 }
 
 // Record is what happened at one step.
