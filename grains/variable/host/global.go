@@ -72,19 +72,12 @@ func (h *Host) awaitRegion(ctx context.Context, k *wire.VariableKind, id wire.ID
 	return nil
 }
 
-// awaitRegionAtReplica is awaitRegion for a read that this silo serves as a replica. A new region waits for long, and its silos
-// join meanwhile. So this silo may have ceased to be a replica, and omitted the writes for which it has waited. The error is then
-// a *NotCounted, which makes the caller choose a replica again.
-func (h *Host) awaitRegionAtReplica(ctx context.Context, t target, d guarantees) error {
-	if !t.kind.Global {
-		return nil
-	}
-	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
-		return err
-	}
-
-	if h.placement.Load() != t.placement && h.placer.checkStillServes(t.kind, t.id) != nil {
-		return &NotCounted{t.id, h.cfg.Self}
+// checkAfterRegionWait is called when a read has waited in awaitRegion. A new region waits for long, and its silos join
+// meanwhile. So this silo may have ceased to be a replica, and omitted the writes for which it has waited. The error is then a
+// *NotCounted, which makes the caller choose a replica again.
+func (pl *placer) checkAfterRegionWait(t target) error {
+	if t.kind.Global && pl.placement.Load() != t.placement && pl.checkStillServes(t.kind, t.id) != nil {
+		return &NotCounted{t.id, pl.cfg.Self}
 	}
 
 	return nil

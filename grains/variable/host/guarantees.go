@@ -196,7 +196,10 @@ func (h *Host) writeWithGuarantees(ctx context.Context, t target, d guarantees, 
 // readWithGuarantees calls read once the local state meets the guarantees. It also waits briefly for the ledger position after: see
 // awaitOwnCommit. It returns the stamps for the session, and the ledger position that the state reflects.
 func (h *Host) readWithGuarantees(ctx context.Context, t target, d guarantees, after uint64, read func() error) (_ []wire.Stamp, appliedPos uint64, _ error) {
-	if err := h.awaitRegionAtReplica(ctx, t, d); err != nil {
+	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
+		return nil, 0, err
+	}
+	if err := h.placer.checkAfterRegionWait(t); err != nil {
 		return nil, 0, err
 	}
 	if err := h.requirePosition(ctx, t, d.required); err != nil {
