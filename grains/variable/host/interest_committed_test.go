@@ -184,3 +184,25 @@ func TestAValidatedPrefixOmitsTheStaleCopyOfAFormerReplica(t *testing.T) {
 		require.Empty(t, keys)
 	})
 }
+
+// The restarted silo no longer knows which variables it has to hand over, and the new replica has not fetched them yet.
+func TestAValidatedPrefixIsListedByAFormerReplicaThatHasRestarted(t *testing.T) {
+	t.Parallel()
+	simulate(t, 2, func(t *testing.T, w *world) {
+		id := w.rankedVariable(1, 0)
+		w.keep(0)
+		time.Sleep(2 * replacedViewTTL)
+		w.commitAdd("a", id)
+		time.Sleep(time.Minute)
+
+		w.refuse(func(r request) bool { return r.op != opPrefix && r.op != opSubscription })
+		w.close(0)
+		w.keep(0, 1)
+		w.reopen(0).Applied(1)
+		time.Sleep(time.Second)
+
+		keys, err := newInterests(t, w.host(1)).KeysUnder(validatedContext(t), wire.NewID(id.Kind(), ""), 10, 1, false)
+		require.NoError(t, err)
+		require.Equal(t, []string{id.Key()}, keys)
+	})
+}

@@ -131,7 +131,7 @@ var errNoMembership = fmt.Errorf("the silo does not know the membership yet: %w"
 //
 // The error is a wire.ErrTooLarge if there are more than maxKeys keys. KeysUnder also fails if the silos that did not answer
 // could be all replicas of some key. If the consistency of ctx is Validated, the list reflects every commit up to after, so
-// KeysUnder also fails if they could be all earlier replicas of some key. While a store does not answer, that list may also have
+// KeysUnder also fails if they could be all earlier replicas of some key. While replicas catch up, that list may also have
 // keys that have become empty.
 func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int, after uint64, emptied bool) (keys []string, _ error) {
 	k, err := kindOf(in.host.cfg.Kinds, prefix.Kind())
@@ -153,21 +153,20 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 	in.prefixes.Put(prefix, in.serial)
 	in.mu.Unlock()
 
-	validated := wire.ConsistencyOf(ctx).Validated
-	if validated { // The checks below rely on the replicas of this view: see viewRange.
-		r.before = min(placement.history.current().first, v.Number)
+	if wire.ConsistencyOf(ctx).Validated {
+		r.required = after
+		r.before = min(placement.history.current().first, v.Number) // The checks below rely on the replicas of this view: see viewRange.
 		r.after = v.Number
 	}
 
 	keys, failures := in.keysAtAll(ctx, v, k, r)
 
-	// If every store has answered, one of them has each commit. Otherwise the silos are asked again, and all that have answered must
-	// answer again. Each refuses if a commit to one of its variables may be only at the other stores.
-	allStoresAnswered := len(failures) == 0 && len(in.host.cfg.storesWithData(v)) == len(v.Keepers())
-	if validated && !allStoresAnswered {
-		r.required = after
+	// A silo that has not fetched the earlier commits of its variables yet answers with a *NotCounted. Then all silos that have
+	// answered are asked for the keys of their stale copies too, and all of them must answer again. Each refuses if a commit may be
+	// only at the other stores.
+	if slices.ContainsFunc(slices.Collect(maps.Values(failures)), isNotCounted) {
 		for _, m := range v.Keepers() {
-			if _, failed := failures[m.ID]; !failed {
+			if err := failures[m.ID]; err == nil || isNotCounted(err) {
 				r.listedBy = append(r.listedBy, string(m.ID))
 			}
 		}
@@ -190,6 +189,11 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 	}
 
 	return keys, nil
+}
+
+func isNotCounted(err error) bool {
+	_, ok := errors.AsType[*NotCounted](err)
+	return ok
 }
 
 // keysAtAll sends an opPrefix to all storage silos of a view, and merges their keys. It also returns the error of each silo that has
@@ -354,11 +358,13 @@ func (ls *lister) awaitPrefix(ctx context.Context, r request) error {
 		return errLagging
 	case !ls.placement.Load().sharesEpoch(r):
 		return errOtherEpoch
-	case r.required > 0 && ls.mayLackCommits(r):
-		return fmt.Errorf("silo %s may lack committed writes: start the silos that are down, or remove them: %w", ls.cfg.Self, wire.ErrNotExecuted)
+	case r.required == 0 || !ls.mayLackCommits(r):
+		return nil
+	case len(r.listedBy) == 0:
+		return &NotCounted{wire.NewID(r.kind, r.key), ls.cfg.Self}
 	}
 
-	return nil
+	return fmt.Errorf("silo %s may lack committed writes: start the silos that are down, or remove them: %w", ls.cfg.Self, wire.ErrNotExecuted)
 }
 
 // keysUnder returns the first keys that an opPrefix asks for, sorted.
@@ -368,9 +374,9 @@ func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 		l = hashListing
 	}
 
-	// A list has the variables that this silo holds, or is still handing over. If the requester cannot reach all stores, the list
-	// has the stale copies too, because one of them may be the only reachable copy of a commit.
-	if r.required == 0 {
+	// A list has the variables that this silo holds, or is still handing over. If a replica may lack commits, the list has the
+	// stale copies too, because one of them may be the only reachable copy of a commit.
+	if len(r.listedBy) == 0 {
 		l = ls.restrictToHeld(l, k, r.kind, true)
 	}
 

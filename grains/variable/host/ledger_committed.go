@@ -125,11 +125,17 @@ func (ls *lister) mayLackCommits(r request) bool {
 		return true
 	}
 
+	// Retired stores have handed over to the others, so those have every commit between them.
+	isUnlisted := func(m view.Member) bool { return !slices.Contains(r.listedBy, string(m.ID)) }
+	if len(r.listedBy) > 0 && !slices.ContainsFunc(ls.cfg.storesWithData(placement.view), isUnlisted) {
+		return false
+	}
+
 	mayHoldAll := func(v *view.Table, silos []view.Member, index int) bool {
 		var uncollected, released []view.SiloID
 		for _, m := range silos {
 			collected, ok := epochHistory.collected[m.ID]
-			isCovered := m.ID == placement.self || ok && placement.inEpoch(collected) || slices.Contains(r.listedBy, string(m.ID))
+			isCovered := m.ID == placement.self || ok && placement.inEpoch(collected) || !isUnlisted(m)
 			if !isCovered {
 				uncollected = append(uncollected, m.ID)
 			} else if epochHistory.mayBeReleased(m, index) {
