@@ -125,7 +125,7 @@ func (ls *lister) mayLackCommits(r request) bool {
 		return true
 	}
 
-	// Retired stores have handed over to the others, so those have every commit between them.
+	// Retired stores have handed over or were removed, so the others have every commit that still exists.
 	isUnlisted := func(m view.Member) bool { return !slices.Contains(r.listedBy, string(m.ID)) }
 	if len(r.listedBy) > 0 && !slices.ContainsFunc(ls.cfg.storesWithData(placement.view), isUnlisted) {
 		return false
