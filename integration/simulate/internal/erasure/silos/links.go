@@ -76,7 +76,7 @@ func (p *process) regionSettings() *silo.Region {
 
 	return &silo.Region{
 		Name: p.node.region.name, Addresses: addresses, Secrets: []string{"the secret of all simulated regions"},
-		LogBytes: w.plan.Value("log-bytes"), Transport: &http.Transport{DialTLSContext: p.dialRegion},
+		LogBytes: w.logBytes(), Transport: &http.Transport{DialTLSContext: p.dialRegion},
 	}
 }
 
@@ -141,3 +141,13 @@ func (l *oneConnection) Accept() (net.Conn, error) {
 
 func (l *oneConnection) Close() error   { return nil }
 func (l *oneConnection) Addr() net.Addr { return l.conn.LocalAddr() }
+
+// logBytes returns Region.LogBytes, which must hold what is written during a transfer of states. The deletion of accounts is
+// retried every second here, and each retry writes to the log. With less room, a region would begin one transfer after another.
+func (w *world) logBytes() int {
+	if w.plan.On("delete-account") {
+		return 4 * w.plan.Value("log-bytes")
+	}
+
+	return w.plan.Value("log-bytes")
+}
