@@ -51,6 +51,8 @@ type Node struct {
 	closeOnce  sync.Once
 	closeErr   error
 
+	statusVersions statusVersions
+
 	// mu is taken before the locks of the writer and of the connections.
 	mu             sync.Mutex
 	machine        *device.Machine

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"sync"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -35,8 +36,36 @@ type Status struct {
 // Online reports whether the node has a session with a silo.
 func (s Status) Online() bool { return s.Offline == nil }
 
+// statusVersions numbers the statuses that a node has returned. The number rises whenever a status differs from the previous one.
+type statusVersions struct {
+	mu      sync.Mutex // held while a status is read, so that versions are in order; taken before Node.mu
+	text    string     // the latest status, as text
+	version uint64
+}
+
 // Status returns the node's current status.
 func (n *Node) Status() Status {
+	status, _ := n.versionedStatus()
+	return status
+}
+
+// versionedStatus returns the current status and its version.
+func (n *Node) versionedStatus() (Status, uint64) {
+	versions := &n.statusVersions
+	versions.mu.Lock()
+	defer versions.mu.Unlock()
+
+	status := n.readStatus()
+	if text := fmt.Sprint(status); text != versions.text {
+		versions.text = text
+		versions.version++
+	}
+
+	return status, versions.version
+}
+
+// readStatus collects the status from the parts of the node.
+func (n *Node) readStatus() Status {
 	s := Status{Offline: errNoSync, Storage: n.writer.lastError()}
 	if n.link != nil {
 		_, s.Offline = n.link.State()
@@ -63,17 +92,21 @@ func (n *Node) Status() Status {
 }
 
 // Watch yields the status, and yields it again whenever it changes, until ctx ends or the node is closed.
+//
+// It skips a status that has changed again by the time it is read. If Status has returned the skipped one, Watch yields
+// even if the status has changed back. So a program that calls Status after each yield never keeps a stale value.
 func (n *Node) Watch(ctx context.Context) iter.Seq[Status] {
 	return func(yield func(Status) bool) {
-		for last := ""; ; {
+		var yielded uint64 // the version of the last status that was yielded
+		for {
 			n.mu.Lock()
 			event := n.nextEvent()
 			n.mu.Unlock()
 
-			s := n.Status()
-			if text := fmt.Sprint(s); text != last {
-				last = text
-				if !yield(s) {
+			status, version := n.versionedStatus()
+			if version != yielded {
+				yielded = version
+				if !yield(status) {
 					return
 				}
 			}

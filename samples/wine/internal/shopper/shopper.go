@@ -3,7 +3,6 @@ package shopper
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"sync"
 	"sync/atomic"
@@ -21,8 +20,6 @@ const (
 	callTimeout = 15 * time.Second
 	// retryDelay is the delay before a failed operation is retried.
 	retryDelay = time.Second
-	// recheckDelay is how soon the reader is told to look again at a status that the node's Watch has not yielded.
-	recheckDelay = 100 * time.Millisecond
 )
 
 // A Shopper is one customer on one device. Any goroutine may call its methods.
@@ -41,7 +38,6 @@ type Shopper struct {
 	mu       sync.Mutex
 	wallet   *wine.Wallet // as last read; nil before that
 	complete bool         // the node holds all of wine.Visible
-	watched  string       // the text of the last status that the node's Watch has yielded
 }
 
 // Open opens the customer's node, and the photographs in a store beside it. It does not wait for a silo. It sets
@@ -105,28 +101,8 @@ func (s *Shopper) followStatus(ctx context.Context) {
 			signal(s.syncNeeded)
 		}
 		online = status.Online()
-
-		s.mu.Lock()
-		s.watched = fmt.Sprint(status)
-		s.mu.Unlock()
-
 		signal(s.changed)
 	}
-}
-
-// status returns the node's current status. If the status changes and changes back, Watch may yield neither change. So if this
-// one differs from the last that Watch has yielded, Changed soon gets a value regardless.
-func (s *Shopper) status() edge.Status {
-	status := s.node.Status()
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if fmt.Sprint(status) != s.watched {
-		time.AfterFunc(recheckDelay, func() { signal(s.changed) })
-	}
-
-	return status
 }
 
 // followVariables makes the node hold everything that it needs offline, and watches the variables that State shows.

@@ -45,7 +45,7 @@ type Refusal struct {
 func (s *Shopper) State(ctx context.Context) State {
 	n := s.node
 	u := s.user
-	state := State{Status: s.status(), List: s.sharedList(ctx), Friends: n.Friends()}
+	state := State{Status: n.Status(), List: s.sharedList(ctx), Friends: n.Friends()}
 
 	s.mu.Lock()
 	state.Complete = s.complete
