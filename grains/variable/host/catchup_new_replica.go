@@ -294,8 +294,7 @@ func retryWhileNew(ctx context.Context, attempt func() error) error {
 	var timeout <-chan time.Time
 	for delay := firstRetryDelay; ; delay = backoff.Next(delay, maxRetryDelay) {
 		err := attempt()
-		_, notCounted := errors.AsType[*NotCounted](err)
-		if !notExecuted(err) || !notCounted && !errors.Is(err, errReplicasChange) {
+		if !notExecuted(err) || !isNotCounted(err) && !errors.Is(err, errReplicasChange) {
 			return err
 		}
 

@@ -171,7 +171,7 @@ func (h *history) hasSeenJoin(silo view.Member) bool {
 	return h.complete && !wasMember && slices.ContainsFunc(h.epochs[1:], hasSilo)
 }
 
-// observesPast reports whether the effect of a transaction's operation depends on earlier commits. The effect of an addition to a
+// observesPast reports whether the effect of an operation depends on earlier commits. The effect of an addition to a
 // counter or a set does not, so additions keep working while all earlier replicas are down.
 func observesPast(l wire.Lattice, op []byte) bool {
 	lattice, ok := l.(wire.LateLattice)
