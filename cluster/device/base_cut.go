@@ -6,6 +6,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// In this file, the base of a variable is the device's copy of it as the silos have it. A delta from the silo is staged (buffered)
+// until it may be merged into the base. A first copy is a base that arrives while the device has none. A range is the set of
+// variables whose keys have a prefix that the device holds.
+
 // cuts decides when the bases may advance, so that the application sees each group atomically.
 //
 // A group that the silos have applied comes back as separate deltas, one per variable. So a device keeps all its bases at one
@@ -118,7 +122,7 @@ func (c *cuts) lags(v *variable) bool {
 		// A fetch of v is due or in flight. The silo will not answer it if permission to read v has not been granted yet, or if the
 		// silo's build lacks the kind.
 	case !c.silo.isSubscribed(v):
-		return !v.awaitsPermission && !c.vars.lacking(v.id)
+		return !v.awaitsPermission && !c.vars.siloLacksKind(v.id)
 		// v is shared with friends, and waits for a statement (a snapshot that a silo has signed).
 	case c.friends.blocksBase(v):
 		return c.friends.bases.lags(v)
@@ -132,7 +136,7 @@ func (c *cuts) lags(v *variable) bool {
 // the application can list the keys of the prefix, the device needs the silo's complete list, unless the silo's build lacks the
 // kind.
 func (p *prefix) lags() bool {
-	return p.confirmed != 0 && (!p.current || p.problem != nil && !p.lacking())
+	return p.confirmed != 0 && (!p.current || p.problem != nil && !p.siloLacksKind())
 }
 
 // canFollow reports whether the silo is at a later cut, and all bases can advance to it.
@@ -175,7 +179,7 @@ func (c *cuts) lagReason() string {
 // missingReason returns the reason why the silo does not serve v now, or why its data cannot be shown. It returns "" if no problem
 // is known.
 func (c *cuts) missingReason(v *variable) string {
-	if v.waitReason == "" && v.arrived && c.holdsBack(v) {
+	if v.waitReason == "" && v.fetchEnded && c.holdsBack(v) {
 		if reason := c.lagReason(); reason != "" {
 			return "a group of changes makes it wait for " + reason
 		}

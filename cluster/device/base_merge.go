@@ -7,6 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. A first copy is a base that arrives while the device has none. A receipt is the ledger's record of which of a
+// device's changes to a variable it has processed. A novelty is the part of a delta that was new to a state. The cut is the ledger
+// position up to which all bases contain all groups. A statement is a snapshot of a variable that a silo has signed.
+
 // bases advances the bases of the variables, and removes from the logs the changes that the bases then contain.
 //
 // A delta from the silo may contain a change that is still in a log, and that change would then be shown twice. So deltas are
@@ -35,7 +40,7 @@ const maxStaged = 256
 // stage keeps a delta from the silo until it may be shown. While the first copy of a variable is still arriving, the device shows
 // nothing of the variable. In that case the delta is joined into the base at once, so that an interrupted transfer can resume.
 func (b *bases) stage(v *variable, delta []byte) {
-	if !v.complete && !v.arrived {
+	if !v.complete && !v.fetchEnded {
 		b.join(v, delta)
 		v.invalidate()
 		return
@@ -68,7 +73,7 @@ func (b *bases) mergeStaged(v *variable) {
 	defer b.vars.forgetIfUnused(v)
 
 	// Wait while a fetch is due or in flight, while the first copy is missing, and while a change is in doubt (variable.inDoubt).
-	if v.requested && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
+	if v.requested && !b.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.fetchEnded || v.inDoubt(true)) {
 		return
 	}
 	if b.friends.blocksBase(v) || b.cuts.holdsBack(v) {
@@ -108,10 +113,10 @@ func (b *bases) tryMergeEarly(v *variable) {
 func (b *bases) mergeEarly(v *variable) {
 	deltas := v.early
 	receipts := v.answered
-	complete := v.arrived
+	complete := v.fetchEnded
 	v.early = nil
 	v.answered = nil
-	v.arrived = false
+	v.fetchEnded = false
 	v.earlyComplete = false
 	b.vars.deleteChunks(v)
 	b.absorb(v, nil, deltas, receipts, complete, func(e *entry) bool { return e.done })
@@ -233,7 +238,7 @@ func (b *bases) drop(v *variable) {
 	v.complete = false
 	v.created = false
 	v.newKey = false
-	v.arrived = false
+	v.fetchEnded = false
 	v.earlyComplete = false
 	v.confirmed = 0
 

@@ -11,6 +11,10 @@ import (
 
 // The application makes a change in two steps. Make prepares and numbers the change, and returns its record. Until the host has
 // written that record, the change is a draft. Stored then appends it to its log, where it is shown and can be sent.
+//
+// In this file, the log of a variable contains its pending changes. An opening is the random name under which a device makes
+// changes during one run, and a sequence is the numbered changes of one opening to one variable. The host is the code that drives
+// the Machine.
 
 // Make prepares a change, and returns its record. The host writes the record durably, after all records that it has taken before,
 // and then calls Stored or NotStored. The record has no key if the operation changes nothing.
@@ -47,7 +51,7 @@ func (m *Machine) MaxChange() int { return m.meta.maxMessage }
 // draft creates the entry for an operation, and adds it to the drafts. It returns nil if the operation changes nothing.
 func (m *Machine) draft(v *variable, op []byte) (*entry, error) {
 	m.openings.reopenIfOld()
-	e, err := m.prepare(v, m.visibleState.view(v), op, m.openings.current.Name, m.openings.dots(v.id))
+	e, err := m.prepare(v, m.visibleState.view(v), op, m.openings.current.Name, m.openings.lastUsedDot(v.id))
 	if e == nil {
 		return nil, err
 	}
@@ -67,6 +71,7 @@ func (m *Machine) prepare(v *variable, state wire.Object, op []byte, actor crdt.
 		return nil, err
 	}
 
+	// naming.Found receives facts about the operation: Last is its last dot, and Stamps is set if it has a timestamp.
 	naming := &crdt.Naming{After: after}
 	op, delta, _, err := v.tryOperation(state, m.clock.now(), op, actor, nil, naming)
 	switch {
@@ -76,7 +81,7 @@ func (m *Machine) prepare(v *variable, state wire.Object, op []byte, actor crdt.
 		return nil, fmt.Errorf("%w: the change has %d bytes, and the limit is %d: split it into several writes", wire.ErrTooLarge, len(op), m.meta.maxMessage)
 	}
 
-	if err := wire.WeighOperation(v.lattice, op, meter.For(m.meta.maxMessage)); err != nil { // the silo makes the same check
+	if err := wire.WeighOperation(v.lattice, op, meter.For(m.meta.maxMessage)); err != nil { // limits the memory for decoding; the silo does too
 		return nil, err
 	}
 
@@ -101,6 +106,7 @@ func (v *variable) tryOperation(state wire.Object, now int64, op []byte, actor c
 	}
 
 	delta, newOwn, err = v.lattice.EffectAs(actor, own, prepared, n)
+	// Online is the reason why the operation cannot be made without a connection to the silos, if there is one.
 	if n.Found.Online != "" {
 		err = &NeedsSilo{n.Found.Online, n.Found.Observed}
 	}

@@ -12,6 +12,8 @@ import (
 // dot, which is its actor and its counter, can change. The ledger replaces the dots of an opening with dots of its own, and a
 // change that is redone after a refusal, or is moved to a newer opening (renewed, see push_renewal.go), gets new dots. This file
 // maps old names to new ones, and rewrites operations with such a map. A crdt.Run is a range of dots of one actor.
+//
+// In this file, an opening is the random name under which a device makes changes during one run.
 
 // dotMap maps the dots of one variable to their new names. Its keys are the old actors.
 type dotMap map[crdt.Actor][]move
@@ -98,10 +100,10 @@ func (v *variable) withAlternateNames(op []byte, others dotMap) []byte {
 	return both
 }
 
-// byValue reports whether op identifies the elements that it changes by their values, so that preparing it again replaces all
-// dots that it has observed. That is true of an operation on a set. An operation on an ORMap names only dots. To find out,
-// byValue prepares op on an empty state with and without its dots, and compares the results.
-func (v *variable) byValue(op []byte) bool {
+// identifiesByValue reports whether op identifies the elements that it changes by their values, so that preparing it again replaces
+// all dots that it has observed. That is true of an operation on a set. An operation on an ORMap names only dots. To find out, it
+// prepares op on an empty state with and without its dots, and compares the results.
+func (v *variable) identifiesByValue(op []byte) bool {
 	bare, err := v.renamed(op, func(crdt.Run, func(crdt.Run)) {})
 	if err != nil {
 		return false

@@ -12,6 +12,11 @@ import (
 // A pending change is first a draft, and then stays in variable.log until the base contains it. Other components add and remove
 // entries through changeLogs, which assigns positions and ordinals, keeps the records and the totals consistent, and notifies queue
 // and groupOrder. The exported methods report those totals to the host.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it. A draft is a change that has not been
+// stored yet. An ordinal is an in-memory number that orders the pending changes of all variables. A sequence is the numbered
+// changes that a device has made to one variable during one run. A resubmission is a change that waits to be pushed again, to a
+// cluster that has lost it. The host is the code that drives the Machine.
 
 // changeLogs keeps the pending changes, both in the logs of their variables and in the store. It counts them and their bytes.
 type changeLogs struct {
@@ -23,10 +28,10 @@ type changeLogs struct {
 	last     uint64   // the highest store position that a change has had
 	ordinals uint64   // the last ordinal that was assigned
 
-	pending      int // entries in logs, plus resubmissions
-	applied      int // pending entries that the ledger has applied and that only wait for their base
-	unshown      int // pending entries whose kinds this build lacks
-	resubmitting int // variables that have resubmissions
+	pending           int // entries in logs, plus resubmissions
+	applied           int // pending entries that the ledger has applied and that only wait for their base
+	undeclaredPending int // pending entries whose kinds this build lacks
+	resubmitting      int // variables that have resubmissions
 
 	bytes        int // the size of all log entries and drafts
 	appliedBytes int // the size of the entries that only wait for their base
@@ -76,7 +81,9 @@ func (m *Machine) Pending() (pending []Pending) {
 func (m *Machine) Count() int { return m.logs.pending - m.logs.applied + m.vars.friendChanges }
 
 // Showing reports whether there is a pending change that this build can show.
-func (m *Machine) Showing() bool { return m.logs.pending+m.vars.friendChanges > m.logs.unshown }
+func (m *Machine) Showing() bool {
+	return m.logs.pending+m.vars.friendChanges > m.logs.undeclaredPending
+}
 
 // Waits reports whether a change that was made before a call to [Machine.Hurry] is still pending. ordinal is the result of that
 // call. Waits checks one variable, or all variables if id is zero. It ignores changes that the device only relays for its peers:
@@ -89,7 +96,7 @@ func (m *Machine) Waits(id wire.ID, ordinal uint64) bool {
 	hasPending := func(v *variable) bool {
 		first := 0
 		if v != nil && id.IsZero() { // skip applied changes, because their base may take longer to arrive than the application runs
-			first = v.after(v.appliedUpTo)
+			first = v.indexAfter(v.appliedUpTo)
 		}
 		return v != nil && (len(v.resubmissions) > 0 || first < len(v.log) && v.log[first].ordinal <= ordinal && !v.onlyRelayed())
 	}
@@ -183,7 +190,7 @@ func (ls *changeLogs) add(v *variable, e *entry) {
 func (ls *changeLogs) count(v *variable) {
 	ls.pending++
 	if v.lattice == nil {
-		ls.unshown++
+		ls.undeclaredPending++
 	}
 }
 
@@ -192,7 +199,7 @@ func (ls *changeLogs) load(e *entry) {
 	v := ls.vars.get(e.Variable)
 
 	// variable.appliedUpTo is the ordinal up to which all loaded entries are applied. Machine.Waits skips those.
-	allApplied := v.after(v.appliedUpTo) == len(v.log)
+	allApplied := v.indexAfter(v.appliedUpTo) == len(v.log)
 	ls.add(v, e)
 	ls.countApplied(e)
 
@@ -217,7 +224,7 @@ func (ls *changeLogs) remove(v *variable, e *entry) {
 	}
 
 	if v.lattice == nil {
-		ls.unshown--
+		ls.undeclaredPending--
 		if e.Refusal == 0 {
 			ls.vars.markUndecodedIncomplete(v)
 		}
@@ -272,7 +279,7 @@ func (ls *changeLogs) moveToEnd(e *entry) {
 // since returns the entries of all logs that are later than an ordinal, in their order.
 func (ls *changeLogs) since(after uint64) (entries []*entry) {
 	for _, v := range ls.vars.byID {
-		entries = append(entries, v.log[v.after(after):]...)
+		entries = append(entries, v.log[v.indexAfter(after):]...)
 	}
 	sort.Slice(entries, func(i, j int) bool { return entries[i].ordinal < entries[j].ordinal })
 	return entries

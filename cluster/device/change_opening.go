@@ -9,9 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// openings names the changes of this device. An opening is a random name that is chosen at each start. A change is numbered
-// within its sequence, which is identified by its opening and its variable. So two copies of a store never give one name to two
-// changes.
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. A receipt is the ledger's record of which changes of a sequence it has processed. A draft is a change that has not
+// been stored yet. A statement is a snapshot of a variable that a silo has signed.
+
+// openings names the changes of this device. An opening is a random name that is chosen at each start. Opening.Born is its creation
+// time. A change is numbered within its sequence, which is identified by its opening and its variable. So two copies of a store
+// never give one name to two changes.
 type openings struct {
 	*env
 
@@ -77,8 +81,8 @@ func (o *openings) noteNothingPending() {
 	}
 }
 
-// dots returns the last dot that this opening has used in a variable.
-func (o *openings) dots(id wire.ID) uint64 {
+// lastUsedDot returns the last dot that this opening has used in a variable.
+func (o *openings) lastUsedDot(id wire.ID) uint64 {
 	if s := o.sequences[commit.Sequence{Opening: o.current.Name, Variable: id}]; s != nil {
 		return s.dots
 	}
@@ -94,7 +98,7 @@ func (o *openings) number(e *entry) {
 	}
 
 	e.Number, e.Previous = s.number+1, s.sum
-	e.Seal()
+	e.Seal() // sets e.Sum, a hash of the operation and of e.Previous
 	s.number, s.dots, s.sum = e.Number, e.Last, e.Sum
 	o.sequences[e.Sequence()] = s
 }

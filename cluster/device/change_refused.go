@@ -15,6 +15,11 @@ import (
 // ledger has refused. The application lists these changes with Refused, and resolves each with Dismiss or Remake. Remake creates
 // a new change, with new dots. Other refused changes may have observed the old dots, so the mapping is stored until no refusal is
 // left.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. An opening is the random name under which a device makes changes during one run. A draft is a change that has not
+// been stored yet. A store starts over when it discards its copies and pending changes, because it has connected to another cluster
+// or principal, or to a cluster that was rolled back. The host is the code that drives the Machine.
 
 // Refused is a change of this store that has been removed from its log, and is not known to have had an effect.
 type Refused struct {
@@ -90,7 +95,7 @@ func (rs *refusals) checkCapacity() error {
 	return nil
 }
 
-// noteRedone notes that a change has replaced a refused one.
+// noteRedone notes that a change has replaced a refused one. A commit.Fold maps a range of old dots to new ones.
 func (rs *refusals) noteRedone(position uint64, old, replacement commit.Change) {
 	if rs.redone[old.Variable] == nil {
 		rs.redone[old.Variable] = dotMap{}
@@ -183,7 +188,8 @@ func (rs *refusals) dismiss(position uint64) {
 }
 
 // recordLattice is the lattice of a map whose values are records (structs) that merge field by field. An update of some fields
-// means nothing without the rest of its record. These records are unrelated to the Records of the store.
+// means nothing without the rest of its record. AsSets turns each update in a refused operation into a write of the whole record,
+// and Redone returns the operation that repeats a refused one. These records are unrelated to the Records of the store.
 type recordLattice interface {
 	AsSets(state wire.Object, refused []byte) []byte
 	Redone(state wire.Object, refused []byte) []byte
@@ -300,7 +306,7 @@ func (m *Machine) operationOf(v *variable, r *refusal, groupMoves dotMap) ([]byt
 	})
 
 	switch {
-	case err != nil || !dotsMayDiffer || v.byValue(op):
+	case err != nil || !dotsMayDiffer || v.identifiesByValue(op):
 		return op, err
 	case m.meta.cluster == "":
 		return nil, ErrNotHeld // the device has not reached a silo since StartOver, so the cluster may be the same

@@ -84,8 +84,8 @@
 //  2. stale: a fetch is needed. fetch is the number of the fetch in flight. If neither is set, a connected silo sends every delta
 //     of v, because the device is subscribed to it (session.isSubscribed).
 //  3. staged and early contain the silo's deltas that the base lacks, and answered contains the receipts that it lacks. early is
-//     the older part of the deltas (bases.tryMergeEarly). arrived means that a fetch has ended, and that the staged deltas have
-//     not been merged since.
+//     the older part of the deltas (bases.tryMergeEarly). fetchEnded means that a fetch has ended, and that the staged deltas
+//     have not been merged since.
 //  4. complete: the whole base has arrived, so v can be read. receipts are the receipts of the base, and confirmed is when a silo
 //     last allowed the device to read v.
 //

@@ -10,6 +10,9 @@ import (
 // A device may stop before a large fetch has ended. So the staged deltas of a fetch are stored too, as chunks, apart from the
 // base. After a restart they are staged again, and the next fetch asks only for what base and chunks together lack. The chunks are
 // a cache: any of them may be lost.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it. A delta from the silo is staged (buffered)
+// until it may be merged into the base.
 
 func chunkKey(id wire.ID, number uint64) string {
 	return string(chunkPrefix) + deltaKey(id, number)[1:]

@@ -14,6 +14,12 @@ import (
 // seen it, so it performs the checks of a silo's replica itself: the memory needed for decoding, the timestamp, and the Admit
 // method of the variable's type (see admitter). exchange.handleUnit calls admits after it has verified the signatures, and before
 // relay.accept.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. A statement is a snapshot of a variable that a silo has signed, with receipts that tell which changes it contains. A
+// unit is one change or one group, which its author signs as a whole, and a member is one of its changes. An inventory is a message
+// that tells a friend what the device already has. verifier.Passes(check, ok) returns ok, unless a test has switched that check
+// off.
 
 // admitter is implemented by the types of package variable. Admit compares an operation with a state, and sets Admission.Refused
 // if the operation would not take effect, or would keep later operations from taking effect.
@@ -27,7 +33,7 @@ const maxTimestampDelay = time.Minute
 // admits reports whether the device can show the operations of a unit now. If the unit may pass the checks later, admits
 // schedules another inventory on l, which makes the friend send the unit again.
 func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
-	if x.relay.refusedHere(u) {
+	if x.relay.isKnownRefused(u) {
 		return false
 	}
 
@@ -59,9 +65,10 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 	return !x.shared.exceedsDependencies(u)
 }
 
-// refusedHere reports whether u is a group of this principal that the device knows to be refused, from a receipt, a hidden log
-// entry or a stored refusal. Any of those may arrive before the statement that contains the refusal.
-func (rl *relay) refusedHere(u *unit) bool {
+// isKnownRefused reports whether u is a group of this principal that the device knows to be refused, from a receipt, a log entry
+// that is no longer shown (entry.hidden) or a stored refusal. Any of those may arrive before the statement that contains the
+// refusal.
+func (rl *relay) isKnownRefused(u *unit) bool {
 	if u.owner != rl.identity.owner || !u.members[0].Grouped() {
 		return false
 	}

@@ -16,6 +16,11 @@ import (
 // come, the sender sets the message's field More, and waits for a message with Next set. A device does not queue data that it
 // cannot use yet. Instead it sends another inventory later, and the friend offers the data again. Incoming statements go to
 // friends_batch.go, and incoming units go to relay (friends_relay.go).
+//
+// In this file, a statement is a snapshot of a variable that a silo has signed. A unit is one change or one group, which its author
+// signs as a whole. A sequence is the numbered changes that a device has made to one variable during one run. A grant is a silo's
+// signed permission to exchange a scope, which is a variable or a key prefix. verifier.Passes(check, ok) returns ok, unless a test
+// has switched that check off.
 
 // exchange runs the protocol between friends on each link. Both sides send a hello with their grants, and answer a hello with an
 // inventory of what they have. Each side then offers the statements and the units that the other lacks and may read.
@@ -88,6 +93,7 @@ func (x *exchange) identityChanged() {
 func (x *exchange) endLinks() {
 	now := x.clock.now()
 	for _, l := range slices.Clone(x.links.all) {
+		// Admits returns an error if the certificate is revoked or has expired.
 		if !l.peer && (x.identity.validCredentials() == nil || x.identity.verifier.Admits(l.certificate, now) != nil) {
 			x.ended = append(x.ended, l.id)
 			x.links.remove(l.id)
@@ -242,7 +248,7 @@ func (x *exchange) handleInventory(l *friendLink, haves []friend.Have) {
 // handleUnit accepts a friend's unit if the device can use it now. An error means that the unit is malformed or forged.
 func (x *exchange) handleUnit(l *friendLink, signed []byte) error {
 	now := x.clock.now()
-	u, err := x.units.open(friend.Carried{Signed: slices.Clone(signed)})
+	u, err := x.units.decodeUnit(friend.Carried{Signed: slices.Clone(signed)})
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,11 @@ import (
 // One dot can have three names. On its author's devices it is named after its opening. Among friends it is named after the
 // opening's alias. Once the change has been applied, it has a name that the ledger assigned. A removal must match the dot under
 // whichever name it is shown, so this file expands the dots that an operation has observed to all their names.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. An opening is the random name under which a device makes changes during one run. A statement is a snapshot of a
+// variable that a silo has signed, with receipts that tell which changes it contains. verifier.Passes(check, ok) returns ok, unless
+// a test has switched that check off.
 
 // layer joins the changes from friends into the state that a variable shows.
 func (ss *sharedSet) layer(v *variable) {

@@ -26,6 +26,14 @@ import (
 // ledger has not applied them, because the ledger has no names for them, and devices do not show their removal. Once the ledger
 // has applied them, the unit exceeds its dependencies. Devices then drop the unit and silos postpone it, until its author signs it
 // again with the missing dependency.
+//
+// In this file, a unit is one change or one group, which its author signs as a whole, and a member is one of its changes. An
+// opening is the random name under which a device makes changes during one run, and a sequence is the numbered changes of one
+// opening to one variable. Among friends, hashes stand for an opening (its alias) and for a variable (its tag). A statement is a
+// snapshot of a variable that a silo has signed, with receipts that tell which changes it contains. The layer of a variable
+// consists of the changes from friends that no statement covers yet. To abandon a friend's change is to stop showing and forwarding
+// it. A sweep is the garbage collection of the friends' changes that are no longer pending. verifier.Passes(check, ok) returns ok,
+// unless a test has switched that check off.
 
 // dependencies returns the pending changes of other sequences that a change in a log depends on.
 func (us *unitIndex) dependencies(mem member) (deps []member) {
@@ -159,6 +167,7 @@ func (us *unitIndex) dependenciesMet(u *unit) bool {
 func (ss *sharedSet) withProcessed(u *unit, declared []friend.Need) []friend.Need {
 	for _, e := range ss.uncoveredRuns(u, declared) {
 		r := ss.byTag[e.variable].receipt(e.Actor)
+		// Overreaches reports whether the ledger has applied dots of the run beyond those that the dependencies cover.
 		if !friend.Overreaches(e.Run, e.seen, r) {
 			continue
 		}

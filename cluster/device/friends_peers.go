@@ -13,6 +13,11 @@ import (
 // Friends.step retries the backlogs after each tick and after any event that may have made a waiting message usable
 // (dueWork.progress). If a statement does not arrive within statementTicks, the device ignores what that peer sends for that
 // variable.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it. A statement is a snapshot of a variable
+// that a silo has signed, with receipts that tell which changes it contains. The cut is the ledger position up to which all bases
+// contain all groups. A Share is a message to a peer about one variable. verifier.Passes(check, ok) returns ok, unless a test has
+// switched that check off.
 
 // backlogs queues the messages of a peer while they wait for a statement.
 //
@@ -75,7 +80,8 @@ func (bs *backlogs) step() {
 	}
 }
 
-// readAll drops the backlogs of peers that have left, and reads the others.
+// readAll drops the backlogs of peers that have left, and reads the others. It drops them all if the cluster has lost something
+// that the device has seen (meta.ahead).
 func (bs *backlogs) readAll() {
 	maps.DeleteFunc(bs.byPeer, func(p *peer, _ *backlog) bool { return bs.meta.ahead || !slices.Contains(bs.peers.all, p) })
 	for _, p := range bs.peers.all {

@@ -15,6 +15,11 @@ import (
 //
 // A change in the device's own logs that depends on a friend's change waits until the silos have the friend's change. The pusher
 // calls isBlocked for each entry.
+//
+// In this file, a unit is one change or one group, which its author signs as a whole, and a member is one of its changes. A
+// statement is a snapshot of a variable that a silo has signed. The layer of a variable consists of the changes from friends that
+// no statement covers yet. To abandon a friend's change is to stop showing and forwarding it. A parked variable is one whose
+// changes are kept out of the push queue.
 
 // nextPush returns a request with the oldest units of friends, or nil if none is due. It skips a unit that is processed, whose
 // author is postponed (authorRetryTick), or that would overtake a change on which it depends.
@@ -102,8 +107,8 @@ func (rq *requests) postpone(owner commit.Owner, ticks int) {
 	}
 }
 
-// isBlocked reports whether an entry must not be pushed before a friend's change. That is the case if a change of its unit
-// depends on a friend's change (awaitsNames, awaitsReacquired). A group also waits for every earlier unit of a friend that is not
+// isBlocked reports whether an entry must not be pushed before a friend's change. That is the case if a change of its unit depends
+// on a friend's change (awaitsLedgerNames, awaitsReacquired). A group also waits for every earlier unit of a friend that is not
 // processed, because a group follows everything that its author saw. isBlocked records in blocked when the entry began to wait.
 func (rq *requests) isBlocked(e *entry) bool {
 	u := rq.units.byEntry[e]
@@ -111,7 +116,7 @@ func (rq *requests) isBlocked(e *entry) bool {
 		return false
 	}
 
-	waits := slices.ContainsFunc(u.members, rq.awaitsNames) || slices.ContainsFunc(u.members, rq.units.awaitsReacquired)
+	waits := slices.ContainsFunc(u.members, rq.awaitsLedgerNames) || slices.ContainsFunc(u.members, rq.units.awaitsReacquired)
 	for i := 0; e.Grouped() && rq.vars.friendChanges > 0 && !waits && rq.units.all[i] != u; i++ {
 		waits = rq.units.all[i].fromFriend() && !rq.units.all[i].processed
 	}
@@ -123,9 +128,9 @@ func (rq *requests) isBlocked(e *entry) bool {
 	return waits
 }
 
-// awaitsNames reports whether a change in a log has observed dots of a friend whose ledger names are not known yet. The ledger
-// ignores aliases, so without those names the change would miss what it removes. The names arrive with a statement.
-func (rq *requests) awaitsNames(mem member) bool {
+// awaitsLedgerNames reports whether a change in a log has observed dots of a friend whose ledger names are not known yet. The
+// ledger ignores aliases, so without those names the change would miss what it removes. The names arrive with a statement.
+func (rq *requests) awaitsLedgerNames(mem member) bool {
 	v := rq.vars.byID[mem.Variable]
 	c := rq.shared.byID[mem.Variable]
 	switch {

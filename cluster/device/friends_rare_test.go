@@ -80,7 +80,7 @@ func TestAFriendDoesNotBringARefusedGroupBack(t *testing.T) {
 	s.connectPair(s.alice, s.bob)
 	s.drain()
 	admitted := func() bool {
-		return s.alice.f.exchange.admits(&friendLink{}, must(s.alice.f.units.open(friend.Carried{Signed: s.units[0]})), s.now)
+		return s.alice.f.exchange.admits(&friendLink{}, must(s.alice.f.units.decodeUnit(friend.Carried{Signed: s.units[0]})), s.now)
 	}
 	require.True(t, admitted())
 

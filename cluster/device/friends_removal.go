@@ -13,6 +13,11 @@ import (
 // under an alias is kept as a removal. After a sweep, Friends.step calls recheck, which checks each removal against the variable's
 // base, and logs a new change if the base has an addition that the removal has missed, because the addition reached the ledger
 // after the removal.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. An opening is the random name under which a device makes changes during one run. Among friends, a hash stands for an
+// opening, and is called its alias. A statement is a snapshot of a variable that a silo has signed. To abandon a friend's change is
+// to stop showing and forwarding it. A sweep is the garbage collection of the friends' changes that are no longer pending.
 
 // removals completes the removals of this store that have missed an addition of a friend.
 //
@@ -63,15 +68,15 @@ func (rs *removals) load(position uint64, value []byte) error {
 // isAlias reports whether r names dots by an alias.
 func isAlias(r crdt.Run) bool { return r.Actor.OnDevice() && !r.Actor.IsOpening() }
 
-// mayMiss reports whether an entry is a change of this store that has observed dots of friends.
-func (v *variable) mayMiss(e *entry) bool {
+// mayMissAddition reports whether an entry is a change of this store that has observed dots of friends.
+func (v *variable) mayMissAddition(e *entry) bool {
 	return e.own && e.Refusal == 0 && slices.ContainsFunc(v.observed(e.Op, false), isAlias)
 }
 
 // mayNeedFollowUp reports whether a change of this store may miss, or has missed, a friend's addition that it removes.
 func (ss *sharedSet) mayNeedFollowUp(v *variable) bool {
 	c := ss.byID[v.id]
-	return c != nil && v.requested && (len(c.removals) > 0 || slices.ContainsFunc(v.log, v.mayMiss))
+	return c != nil && v.requested && (len(c.removals) > 0 || slices.ContainsFunc(v.log, v.mayMissAddition))
 }
 
 // keepRemoval stores or deletes the record of a removal.
@@ -106,7 +111,7 @@ func (rs *removals) onRemovedFromLog(v *variable, e *entry) {
 		}
 	}
 
-	if v.mayMiss(e) {
+	if v.mayMissAddition(e) {
 		c.removals = append(c.removals, &removal{Change: e.Change, position: e.position})
 		rs.dueWork.sweepLater()
 	}
@@ -174,7 +179,7 @@ func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
 		return allArrived
 	}
 
-	if v.byValue(r.Op) { // a set needs an operation that names its elements; for other types the delta is an operation
+	if v.identifiesByValue(r.Op) { // a set needs an operation that names its elements; for other types the delta is an operation
 		var more bool
 		followUp, more = rs.setFollowUp(v.baseState(), followUp, r.Last == r.After)
 		if followUp == nil {
@@ -203,7 +208,7 @@ func (v *variable) logHasOp(op []byte) bool {
 // logFollowUp adds the follow-up of a removal to the log as a change of this store, without waiting for the disk.
 func (m *Machine) logFollowUp(v *variable, op []byte) {
 	m.openings.reopenIfOld()
-	after := m.openings.dots(v.id)
+	after := m.openings.lastUsedDot(v.id)
 	naming := &crdt.Naming{After: after}
 	_, _, err := v.lattice.EffectAs(m.openings.current.Name, nil, op, naming)
 	found := naming.Found

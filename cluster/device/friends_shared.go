@@ -14,6 +14,14 @@ import (
 // The other components of Friends keep their per-variable state in a sharedVariable, which is called c throughout. This file
 // looks up those records, stores their statements, and uses a statement's receipts to tell which changes the base contains. It
 // also extends an operation with the ledger's names for the dots of friends that it has observed (translated).
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. A statement is a snapshot of a variable that a silo has signed, with receipts that tell which changes it contains. A
+// unit is one change or one group, which its author signs as a whole. The layer of a variable consists of the changes from friends
+// that no statement covers yet. The cut is the ledger position up to which all bases contain all groups. An opening is the random
+// name under which a device makes changes during one run, and a sequence is the numbered changes of one opening to one variable.
+// Among friends, hashes stand for an opening (its alias) and for a variable (its tag). To abandon a friend's change is to stop
+// showing and forwarding it.
 
 // sharedSet contains what the device knows about each shared variable besides its base: the statement, and the layer of changes
 // from friends.
@@ -268,8 +276,8 @@ func (c *sharedVariable) translated(v *variable, base func() wire.Copyable, op [
 
 	// allowed contains the ledger dots that may be added: all of them, unless op names its elements.
 	allowed := []crdt.Run{{Actor: commit.Actor, From: 1, To: 1 << 62}}
-	if v.byValue(op) {
-		prepared, _ := base().Prepare(0, op) // cannot fail: byValue has just prepared op
+	if v.identifiesByValue(op) {
+		prepared, _ := base().Prepare(0, op) // cannot fail: identifiesByValue has just prepared op
 		allowed = v.observed(prepared, true)
 	}
 

@@ -14,6 +14,11 @@ import (
 // Friends.step calls send, which creates at most one request of each requestKind. The host gets the requests from Friends.Take,
 // sends them to the silo, and passes each answer to Friends.Answered. This file also handles the first kind of request, for the
 // certificate, the grants and the revocation list. They are requested in each session, and renewed before they expire.
+//
+// In this file, a statement is a snapshot of a variable that a silo has signed. A grant is a silo's signed permission to exchange a
+// scope, which is a variable or a key prefix. A unit is one change or one group, which its author signs as a whole. The base of a
+// variable is the device's copy of it as the silos have it. To abandon a friend's change is to stop showing and forwarding it. The
+// host is the code that drives the Machine.
 
 // requests asks the silo for grants and statements on behalf of Friends. It also pushes the changes from friends
 // (friends_push.go).
@@ -160,7 +165,7 @@ func (rq *requests) handleAnswer(a *Ask, answer friend.Answer, err error) {
 	}
 
 	if errors.Is(err, wire.ErrUnsupported) || errors.Is(err, wire.ErrDenied) {
-		rq.close(err)
+		rq.handleUnsupported(err)
 		for i := range answer.Results {
 			answer.Results[i].Outcome = friend.Later
 		}
@@ -176,11 +181,11 @@ func (rq *requests) handleAnswer(a *Ask, answer friend.Answer, err error) {
 	}
 }
 
-// close lets the device work with a silo that does not support friends. The device keeps its grants, because the next silo may
-// support them.
-func (rq *requests) close(cause error) {
+// handleUnsupported lets the device work with a silo that does not support friends. The device keeps its grants, because the next
+// silo may support them.
+func (rq *requests) handleUnsupported(cause error) {
 	rq.lastFailure = ""
-	rq.statements.close(cause)
+	rq.statements.handleUnsupported(cause)
 	for _, u := range rq.units.all {
 		u.processed = false // no statement will remove it, so it must be abandoned after abandonTicks
 	}

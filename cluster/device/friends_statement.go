@@ -22,6 +22,15 @@ import (
 // Otherwise a change could be shown twice, in the base and in the layer. A wait for a statement may time out
 // (sharedVariable.timedOut), so that the base still advances. onBaseAdvanced then sets unknownChanges, and abandons the layer
 // until a statement covers the base again.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. A delta from the silo is staged (buffered) until it may be merged into the base. An opening is the random name under
+// which a device makes changes during one run, and a sequence is the numbered changes of one opening to one variable. A receipt is
+// the ledger's record of which changes of a sequence it has processed. Among friends, a hash stands for an opening, and is called
+// its alias. The cut is the ledger position up to which all bases contain all groups. A unit is one change or one group, which its
+// author signs as a whole. The layer of a variable consists of the changes from friends that no statement covers yet. To abandon a
+// friend's change is to stop showing and forwarding it. A sweep is the garbage collection of the friends' changes that are no
+// longer pending.
 
 // statements keeps the statement of each shared variable up to date. A statement is a snapshot of a variable with the receipts of
 // all changes that it contains, signed by a silo.
@@ -94,8 +103,8 @@ func (st *statements) changeSession() {
 	}
 }
 
-// close lets all bases advance without statements, because the silo does not support friends.
-func (st *statements) close(cause error) {
+// handleUnsupported lets all bases advance without statements, because the silo does not support friends.
+func (st *statements) handleUnsupported(cause error) {
 	st.unsupported = cause
 	st.outdated = nil
 	if errors.Is(cause, wire.ErrUnsupported) {
@@ -333,10 +342,10 @@ func (st *statements) handleAnswer(a *Ask, results []friend.Result) {
 		}
 
 		// The condition below holds if a statement was applied, the next one is already due, and no fetch has begun since the
-		// request. It clears arrived, because Machine.Current is false while arrived is set.
+		// request. It clears fetchEnded, because Machine.Current is false while that field is set.
 		c.requestInFlight = false
 		if c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == st.fetcher.last && st.silo.isSubscribed(v) {
-			v.arrived = false // the statement contains the whole fetch, and a busy variable may always have staged deltas
+			v.fetchEnded = false // the statement contains the whole fetch, and a busy variable may always have staged deltas
 		}
 
 		st.bases.mergeStaged(v)
@@ -415,6 +424,8 @@ func (st *statements) apply(v *variable, from PeerID, stated friend.Stated, s *f
 	for _, e := range v.log {
 		// The remaining entries may have observed dots whose ledger names first become known through this statement.
 		st.translate(v, e)
+
+		// findings.Observed is set if the operation has observed dots of a device.
 		if e.findings.Observed && slices.ContainsFunc(v.observed(e.Op, false), func(r crdt.Run) bool { return st.shared.onlyInStatement(v, r) }) {
 			v.invalidate()
 			st.out.changed(v)

@@ -12,6 +12,9 @@ import (
 // This file finds the dependencies of edits to variables that hold texts and lists, for friends_needs.go and friends_admit.go. The
 // id of a character names its writer, but not the change that inserted it. So unitIndex records which pending change has inserted
 // which characters. An edit that builds on those characters depends on that change, as if it had observed its dots.
+//
+// In this file, a unit is one change or one group, which its author signs as a whole, and a member is one of its changes. The base
+// of a variable is the device's copy of it as the silos have it. To abandon a friend's change is to stop showing and forwarding it.
 
 // textWriter is the name under which a device inserts characters into one variable.
 type textWriter struct {

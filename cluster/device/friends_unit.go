@@ -13,6 +13,13 @@ import (
 // unitIndex keeps one list of all pending changes: those in the logs (addEntry), and those from friends (relay.accept). The
 // other components ask it how much of a sequence the device has, and whether a unit continues that sequence. To drop a friend's
 // unit, they only mark it as abandoned. The next relay.sweep removes it and rebuilds the indexes.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. An opening is the random name under which a device makes changes during one run, and a sequence is the numbered
+// changes of one opening to one variable. Among friends, hashes stand for an opening (its alias) and for a variable (its tag). A
+// statement is a snapshot of a variable that a silo has signed, with receipts that tell which changes it contains. The layer of a
+// variable consists of the changes from friends that no statement covers yet. A sweep is the garbage collection of the friends'
+// changes that are no longer pending.
 
 // unit is what friends sign, send and push as a whole: one change, or one group. Its signed form is a friend.Unit.
 //
@@ -215,8 +222,8 @@ func (us *unitIndex) continuesSequences(u *unit) bool {
 	return true
 }
 
-// open decodes a friend's unit without verifying its author.
-func (us *unitIndex) open(c friend.Carried) (*unit, error) {
+// decodeUnit decodes a friend's unit without verifying its author.
+func (us *unitIndex) decodeUnit(c friend.Carried) (*unit, error) {
 	opened, err := friend.Open(c.Signed)
 	if err != nil {
 		return nil, err
@@ -239,7 +246,7 @@ func (us *unitIndex) load(position uint64, value []byte) error {
 		return err
 	}
 
-	u, err := us.open(relayedUnit)
+	u, err := us.decodeUnit(relayedUnit)
 	if err == nil {
 		u.position = position
 		us.logs.notePosition(position)

@@ -14,6 +14,11 @@ import (
 // From then on they are ordinary changes of their sequences, with consecutive positions and ordinals. They are appended to their
 // logs in one step, but are removed one by one as their bases advance. If the group was applied, the application cannot observe
 // that. If it was refused, removing the first change hides the others (groupOrder.hide).
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. A draft is a change that has not been stored yet. An opening is the random name under which a device makes changes
+// during one run, and a sequence is the numbered changes of one opening to one variable. An ordinal is an in-memory number that
+// orders the pending changes of all variables. The host is the code that drives the Machine.
 
 // MaxGroup bounds the changes of a group.
 const MaxGroup = 256
@@ -135,11 +140,11 @@ func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
 	m.openings.reopenIfOld()
 	bytes := 0
 	for _, e := range g.entries {
-		// Move the dots from the temporary actor to the current opening, after those that the opening has used in this
-		// variable.
+		// Move the dots from the temporary actor to the current opening, after those that the opening has used in this variable. A
+		// commit.Fold maps a range of old dots to new ones.
 		v := &variable{lattice: m.vars.lattice(e.Variable)}
 		moves := dotMap{}
-		dots := m.openings.dots(e.Variable)
+		dots := m.openings.lastUsedDot(e.Variable)
 		moves.add(g.name, m.openings.current.Name, commit.Fold{Last: e.After, To: dots})
 
 		if e.After > 0 {

@@ -12,6 +12,8 @@ import (
 // The application holds a range with HoldPrefix. The device subscribes to its keys with a Follow message. The silo answers with
 // Listed messages: first the keys that exist, then new ones as they appear. handleListed holds each key. Once the list has ended,
 // the prefix is confirmed, and a key that was not listed is known to be empty (Machine.Presume).
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it.
 
 // ranges contains the prefixes that the device holds. A prefix is a wire.ID whose key is the beginning of other keys, and its
 // range is the set of variables with those keys.
@@ -127,7 +129,7 @@ func (m *Machine) Listing() (pending bool, ids []wire.ID, lacking wire.ID) {
 	for _, p := range m.ranges.all {
 		// handleListed wraps ErrNotHeld for a problem that may be temporary.
 		switch temporary := errors.Is(p.problem, ErrNotHeld); {
-		case temporary && p.lacking():
+		case temporary && p.siloLacksKind():
 			lacking = p.id
 		case temporary || !p.current:
 			return true, nil, lacking
@@ -321,7 +323,7 @@ func (rs *ranges) handleListed(l *Listed, bySilo bool, holdForRead func(wire.ID)
 	}
 }
 
-// lacking reports whether the problem of a prefix is that the silo's build does not declare its family.
-func (p *prefix) lacking() bool {
+// siloLacksKind reports whether the problem of a prefix is that the silo's build does not declare its family.
+func (p *prefix) siloLacksKind() bool {
 	return strings.Contains(p.problem.Error(), wire.ErrNoSuchKind.Error())
 }

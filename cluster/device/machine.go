@@ -14,6 +14,11 @@ import (
 // This file wires the components of a Machine together, and contains the methods that drive it: Start, Receive, Tick and Take.
 // These methods only change memory and append to the outbox. Take, which ends each step, first lets the components send whatever
 // has become due. doc.go lists the components.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. An opening is the random name under which a device makes changes during one run. A receipt is the ledger's record of
+// which of a device's changes to a variable it has processed. A first copy is a base that arrives while the device has none. The
+// host is the code that drives the Machine.
 
 // Config configures a Machine. Only Steady and InUse may be nil.
 type Config struct {
@@ -263,7 +268,7 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 	if p == nil {
 		return nil
 	}
-	if m.meta.ahead { // the peer may have started over, and must not get what the cluster has lost
+	if m.meta.ahead { // the cluster has been rolled back; the peer may have started over, and must not get what it has lost
 		return &Mismatch{What: "cluster", Stored: m.meta.cluster, Found: m.meta.cluster, Earlier: true}
 	}
 	if m.friends != nil {

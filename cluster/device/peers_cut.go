@@ -18,6 +18,11 @@ import (
 // A first copy has the opposite risk: it may lack a group that the other bases show. Such a copy is rejected
 // (peerRequest.rejected), and the peer is asked again once the device has a base. In a Cut, Position is the sender's cut. Reach
 // is the last group beyond that cut which the sender has received from friends, and which only some of its bases contain.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it. A first copy is a base that arrives while
+// the device has none. The cut is the ledger position up to which all bases contain all groups. A kind is grouped if a group has
+// changed a variable of that kind. A range is the set of variables whose keys have a prefix that the device holds. A statement is a
+// snapshot of a variable that a silo has signed.
 
 const (
 	// unknownCut is the cut of a peer that does not support groups. Its bases may contain any part of any group.
@@ -32,10 +37,10 @@ const reasonPeerAhead = "a peer has later groups of changes, and not all variabl
 
 // updateQueue is the queue of data that a peer has sent and the device has not applied yet.
 type updateQueue struct {
-	waiting []peerUpdate
-	open    int // how many updates at the end of waiting belong to an unfinished batch
-	bytes   int
-	cut     Cut // the Cut of the last batch
+	waiting    []peerUpdate
+	unfinished int // how many updates at the end of waiting belong to an unfinished batch
+	bytes      int
+	cut        Cut // the Cut of the last batch
 }
 
 // peerUpdate is a Share (data of one variable) or a group of changes that a peer has sent, and that the device has not applied yet.
@@ -100,8 +105,8 @@ func (pi *peerInput) enqueueUpdate(p *peer, a peerUpdate, inBatch bool) error {
 	switch {
 	case in.bytes+len(in.waiting)*updateCost > maxQueuedBytes:
 		return errUpdateQueueFull
-	case inBatch || in.open > 0:
-		in.open++
+	case inBatch || in.unfinished > 0:
+		in.unfinished++
 	case len(in.waiting) == 1:
 		pi.applyUpdates(p)
 	}
@@ -112,8 +117,8 @@ func (pi *peerInput) enqueueUpdate(p *peer, a peerUpdate, inBatch bool) error {
 // handleCut ends a batch.
 func (pi *peerInput) handleCut(p *peer, cut *Cut) {
 	in := &p.updateQueue
-	for ; in.open > 0; in.open-- {
-		a := &in.waiting[len(in.waiting)-in.open]
+	for ; in.unfinished > 0; in.unfinished-- {
+		a := &in.waiting[len(in.waiting)-in.unfinished]
 		a.cut = cut.Position
 		a.lastFriendGroup = cut.Reach
 	}
@@ -144,8 +149,8 @@ func (pi *peerInput) applyUpdates(p *peer) {
 
 	// The device advances if no batch is unfinished, no silo serves it, the peer is further ahead, and the peer has sent
 	// everything that the device holds, including the statements of shared variables.
-	advancing := in.open == 0 && !pi.silo.serves() && pi.isFurther(p) && pi.covers(p) && (pi.friends == nil || pi.friends.peers.advanceWithPeer(p))
-	for len(in.waiting) > in.open && (advancing || !pi.ahead(p, in.waiting[0])) {
+	advancing := in.unfinished == 0 && !pi.silo.serves() && pi.isFurther(p) && pi.covers(p) && (pi.friends == nil || pi.friends.peers.advanceWithPeer(p))
+	for len(in.waiting) > in.unfinished && (advancing || !pi.mayHaveLaterGroup(p, in.waiting[0])) {
 		a := in.waiting[0]
 		in.waiting[0], in.waiting, in.bytes = peerUpdate{}, in.waiting[1:], in.bytes-a.bytes
 		if a.group != nil {
@@ -187,7 +192,7 @@ func (pi *peerInput) applyUpdates(p *peer) {
 func (pi *peerInput) isFurther(p *peer) bool {
 	in := &p.updateQueue
 	for _, a := range in.waiting {
-		if in.cut.Position > pi.meta.cut || a.lastFriendGroup > pi.meta.cut && pi.ahead(p, a) {
+		if in.cut.Position > pi.meta.cut || a.lastFriendGroup > pi.meta.cut && pi.mayHaveLaterGroup(p, a) {
 			return true
 		}
 	}
@@ -230,8 +235,8 @@ func (a peerUpdate) containsBase(p *peer) bool {
 	return a.requested != nil && a.requested == p.requested[a.share.Variable] && !a.requested.rejected
 }
 
-// ahead reports whether an update may contain part of a group that the device lacks.
-func (pi *peerInput) ahead(p *peer, a peerUpdate) bool {
+// mayHaveLaterGroup reports whether an update may contain part of a group that the device lacks.
+func (pi *peerInput) mayHaveLaterGroup(p *peer, a peerUpdate) bool {
 	if pi.friends != nil && pi.friends.peers.awaitsStatement(p, a) {
 		return true
 	}
@@ -288,5 +293,5 @@ func (pi *peerInput) covers(p *peer) bool {
 
 // anyAhead reports whether some peer's queued updates are waiting for groups that the device lacks.
 func (pi *peerInput) anyAhead() bool {
-	return PeersLinked && slices.ContainsFunc(pi.peers.all, func(p *peer) bool { return len(p.updateQueue.waiting) > p.updateQueue.open })
+	return PeersLinked && slices.ContainsFunc(pi.peers.all, func(p *peer) bool { return len(p.updateQueue.waiting) > p.updateQueue.unfinished })
 }

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. A receipt is the ledger's record of which of a device's changes to a variable it has processed. A delta from the silo
+// is staged (buffered) until it may be merged into the base. A Share is a message to a peer about one variable.
+
 // peerInput handles what peers send. A base, a change or a group passes through three stages:
 //
 //  1. It is reassembled and validated.
@@ -176,8 +180,8 @@ func (pi *peerInput) handleShare(p *peer, s *Share, inBatch bool) error {
 	return pi.enqueueUpdate(p, peerUpdate{share: s, requested: a, bytes: bytes}, inBatch)
 }
 
-// checkShareSize returns an error if decoding s would take too much memory. The memory limit is generous, because one delta of a base
-// may combine many changes.
+// checkShareSize returns an error if decoding s would take too much memory. The Weigh functions estimate that memory. The limit is
+// generous, because one delta of a base may combine many changes.
 func checkShareSize(l wire.Lattice, s *Share) error {
 	scale := meter.Scale{Spare: 256 * batchBytes}
 	for _, delta := range s.Deltas {
@@ -293,7 +297,7 @@ func (pi *peerInput) readInbox(v *variable) {
 		}
 	}
 
-	if len(inbox) > 0 && (v.arrived || len(v.early)+len(v.staged)+len(v.answered) > 0) {
+	if len(inbox) > 0 && (v.fetchEnded || len(v.early)+len(v.staged)+len(v.answered) > 0) {
 		pi.bases.mergeStaged(v) // a peer's receipt may have answered the change that the staged data was waiting for
 	}
 }

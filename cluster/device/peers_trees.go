@@ -17,6 +17,9 @@ import (
 //
 // A change is urgent for a peer if it must not be delayed: it was made on this device or loaded from its store, or the link is
 // eager in the change's tree.
+//
+// In this file, an opening is the random name under which a device makes changes during one run. The log of a variable contains its
+// pending changes. An ordinal is an in-memory number that orders the pending changes of all variables.
 
 const (
 	// holdBackTicks is how long a change is held back on a pruned link. The receiver sends its Count within one tick.
@@ -55,10 +58,10 @@ func (ps *peerSet) urgent(p *peer, e *entry) bool {
 // the last urgent change that the peer lacks, plus any directly following changes that the peer already has. The rest waits for a
 // Count or a Tick.
 func (ps *peerSet) entriesToOffer(p *peer, v *variable) []*entry {
-	first := v.after(p.offeredUpTo[v.id])
+	first := v.indexAfter(p.offeredUpTo[v.id])
 	checkedUpTo, waits := p.checkedUpTo[v.id]
 	end := first
-	for i := max(first, v.after(checkedUpTo)); i < len(v.log); i++ {
+	for i := max(first, v.indexAfter(checkedUpTo)); i < len(v.log); i++ {
 		if e := v.log[i]; p.lacks(e) && ps.urgent(p, e) {
 			end = i + 1
 		}

@@ -17,6 +17,12 @@ import (
 // The ledger answers once per sequence (commit.Answered). Before is the sequence's count before this push, and Receipt.Count is
 // its count afterwards. The answer contains only the deltas of the changes in between. Stop is the reason why the changes after
 // Count were not applied: CauseLater postpones them, and any other cause refuses them, unless push_renewal.go can renew them.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. A delta from the silo is staged (buffered) until it may be merged into the base. An opening is the random name under
+// which a device makes changes during one run, and a sequence is the numbered changes of one opening to one variable. A receipt is
+// the ledger's record of which changes of a sequence it has processed. A parked variable is one whose changes are kept out of the
+// push queue. A draft is a change that has not been stored yet.
 
 // pusher sends the pending changes to the silo, and handles the answers. Only one push is in flight at a time. All fields except
 // limiter.suspended are reset with each session.
@@ -234,7 +240,7 @@ func (pu *pusher) chooseChanges() {
 // offerFromBarrier calls add with the first unanswered group and the changes after it, in order. It does so only when no earlier
 // change is pending. The silo stops at the first change that has to wait.
 func (pu *pusher) offerFromBarrier(add func(*entry) bool) {
-	if pu.groups.barrier() == noBarrier || pu.waitsBefore(pu.groups.ordered[0]) || !pu.isDue(pu.groups.ordered[0].ordinal) {
+	if pu.groups.barrier() == noBarrier || pu.hasUnansweredBefore(pu.groups.ordered[0]) || !pu.isDue(pu.groups.ordered[0].ordinal) {
 		return
 	}
 
@@ -268,9 +274,9 @@ func (pu *pusher) offerFromBarrier(add func(*entry) bool) {
 	}
 }
 
-// waitsBefore reports whether there is an unanswered change that the author of a group may have seen. first is the first entry of
-// the group.
-func (pu *pusher) waitsBefore(first *entry) bool {
+// hasUnansweredBefore reports whether there is an unanswered change that the author of a group may have seen. first is the first
+// entry of the group.
+func (pu *pusher) hasUnansweredBefore(first *entry) bool {
 	if pu.logs.resubmitting > 0 || len(pu.queue.entries) > 0 && pu.queue.entries[0].ordinal < first.ordinal {
 		return true
 	}

@@ -1,5 +1,7 @@
 package device
 
+// In this file, an ordinal is an in-memory number that orders the pending changes of all variables.
+
 // pushLimiter batches a device's pushes. A push costs the device and the silos much more than a change. So a device that writes
 // in a loop collects its changes for at most one tick, while a device that writes occasionally pushes at once.
 type pushLimiter struct {

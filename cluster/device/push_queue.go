@@ -5,6 +5,9 @@ import (
 	"sort"
 )
 
+// In this file, the log of a variable contains its pending changes. An ordinal is an in-memory number that orders the pending
+// changes of all variables.
+
 // queue determines the order in which the changes of all logs are pushed.
 //
 // A variable that the silo has postponed is parked: its changes leave the queue, and are pushed from its log, in separate pushes.

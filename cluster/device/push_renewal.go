@@ -18,6 +18,11 @@ import (
 // lost how many of their changes it had processed. So only a change whose opening lies between the two times can be proved to be
 // unprocessed, and can be renewed. session.aliveAt, the time at which the session was last known to be alive, serves as the
 // current time.
+//
+// In this file, an opening is the random name under which a device makes changes during one run, and a sequence is the numbered
+// changes of one opening to one variable. A receipt is the ledger's record of which changes of a sequence it has processed. The
+// base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the base lacks. A draft
+// is a change that has not been stored yet.
 
 // expiryState lets a device push changes after a very long absence. Its fields are reset with each session.
 //
@@ -213,12 +218,12 @@ func (r *renewal) rename(c *commit.Change, firstChanges map[crdt.Actor]commit.Ch
 // reach the ledger.
 //
 // The device has no receipts for a variable that it does not hold, so it cannot rename the dots of answered changes there. An
-// operation that does not depend on the state omits those dots.
+// operation that does not depend on the state (Blind) omits those dots.
 func (v *variable) renewed(op []byte, moves dotMap, waiting map[crdt.Actor]bool) []byte {
 	differs := false
 	renamed, err := v.renamed(op, func(observed crdt.Run, each func(crdt.Run)) {
 		moves.resolve(observed, func(r crdt.Run) {
-			if r.Actor.IsOpening() && !waiting[r.Actor] && !v.requested && v.lattice.Blind(op) && v.byValue(op) {
+			if r.Actor.IsOpening() && !waiting[r.Actor] && !v.requested && v.lattice.Blind(op) && v.identifiesByValue(op) {
 				differs = true
 				return
 			}

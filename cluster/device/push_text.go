@@ -14,6 +14,9 @@ import (
 // The ledger refuses an edit that builds on a change in the same ledger entry, unless it knows that this change has taken effect.
 // It cannot know that for an opening that it has forgotten, whose changes may have been applied, or may get new names. So the
 // edit waits for the answer to the insertion. A replica then checks the edit against its state.
+//
+// In this file, an opening is the random name under which a device makes changes during one run, and a sequence is the numbered
+// changes of one opening to one variable.
 
 // pushInserts records what the changes of one push insert into texts and lists.
 type pushInserts []sequenceInserts

@@ -14,6 +14,10 @@ import (
 // changes that it has acknowledged, that is, reported to the device as processed. This file keeps the most recently acknowledged
 // changes, so that the device can resubmit them (restore_resubmit.go). bases.absorb passes each change here when it is removed
 // from its log, and Machine.startOver reads the kept changes.
+//
+// In this file, the log of a variable contains its pending changes. An opening is the random name under which a device makes
+// changes during one run, and a sequence is the numbered changes of one opening to one variable. A receipt is the ledger's record
+// of which changes of a sequence it has processed.
 
 // acknowledged keeps the latest changes of this store after the ledger has processed them, up to Config.MaxAcknowledged bytes. If
 // the cluster is rolled back, HandBack resubmits them. They stay encoded until then.
@@ -59,7 +63,7 @@ func (e *entry) isNoOp() bool { return Void(&e.Change) }
 // kept as a no-op change. receipts map the dots of the changes to ledger dots.
 //
 // Resubmission needs three more facts about each change: its first ledger dot, to rename the dots that later changes have
-// observed; whether its timestamp was in the future (entry.ahead, see change_timestamps.go); and its order among the changes of all
+// observed; whether its timestamp was in the future (entry.futureTimestamp, see change_timestamps.go); and its order among the changes of all
 // variables.
 func (a *acknowledged) keep(v *variable, removed []*entry, receipts []Receipt) {
 	if a.config.MaxAcknowledged <= 0 {
@@ -79,7 +83,7 @@ func (a *acknowledged) keep(v *variable, removed []*entry, receipts []Receipt) {
 		if c.Refusal != 0 {
 			c = noOpFor(c)
 		}
-		if e.ahead {
+		if e.futureTimestamp {
 			ahead = binary.AppendUvarint(ahead, uint64(len(changes)))
 		}
 
@@ -113,8 +117,8 @@ func (a *acknowledged) capAnswerTimes(limit int64) {
 	}
 }
 
-// firstDot returns the ledger dot that was assigned to the first dot of e. It returns 0 if e has no dots, or if the receipts do
-// not cover that dot.
+// firstDot returns the ledger dot that was assigned to the first dot of e. It returns 0 if e has no dots, or if the receipts do not
+// cover that dot. Receipt.Became yields the ledger dots that were assigned to a range of dots.
 func (e *entry) firstDot(receipts []Receipt) (dot uint64) {
 	if r := findReceipt(receipts, e.Opening.Name); r != nil && e.Last > e.After {
 		_ = r.Became(crdt.Run{From: e.After + 1, To: e.After + 1}, commit.Actor, func(r crdt.Run) { dot = r.From })
@@ -171,7 +175,7 @@ type storedBatch struct {
 	changes        []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
 	dots           []byte          `pb:"2"`        // entry.firstDot of each change, as varints
 	at             int64           `pb:"3,zigzag"` // when the changes were acknowledged
-	ahead          []byte          `pb:"4"`        // the indexes of the changes with entry.ahead, as varints
+	ahead          []byte          `pb:"4"`        // the indexes of the changes with entry.futureTimestamp, as varints
 	originalOrders []byte          `pb:"5"`        // entry.order of each change, as varints
 }
 
@@ -186,7 +190,7 @@ func decodeBatch(value []byte) (entries []*entry, err error) {
 		dot, n := binary.Uvarint(dots)
 		e := &entry{Change: c, done: true, ledgerDot: dot, answeredAt: s.at}
 		if next, n := binary.Uvarint(ahead); n > 0 && next == uint64(i) {
-			e.ahead = true
+			e.futureTimestamp = true
 			ahead = ahead[n:]
 		}
 

@@ -12,6 +12,9 @@ import (
 // When a store starts over (restore_start_over.go), it drops its bases, although the silos may have lost what they contain. This file
 // keeps each such state as a leftover, which the application can read and discard. A leftover is deleted when the silos turn
 // out to have all of it, when they name another principal or deny the variable, and after Config.Keep.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it. A silo confirms a base when it allows the
+// device to read the variable. Marks are high-water marks that identify the states of the cluster which the device has seen.
 
 // Leftover is the state that the store had for a variable when it started over, except for the changes that became refusals. The
 // silos may lack this state.

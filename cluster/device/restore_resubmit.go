@@ -11,6 +11,11 @@ import (
 // Machine.HandBack (restore_start_over.go) creates the resubmissions and calls begin. From then on, the pusher calls
 // queryReceipts whenever it chooses the changes for a push. A receipt query is a dummy change whose only purpose is to get the
 // receipt of a sequence.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. An opening is the random name under which a device makes changes during one run, and a sequence is the numbered
+// changes of one opening to one variable. A receipt is the ledger's record of which changes of a sequence it has processed. A draft
+// is a change that has not been stored yet.
 
 // resubmitter resubmits the changes of this store to a cluster that has been rolled back and lacks them.
 //
@@ -252,10 +257,10 @@ func (rs *resubmitter) translation(v *variable, resubmissions []*entry) func(*en
 		var live []crdt.Run // the dots that the base has for the elements of the operation
 		op := e.Op
 		missing := false
-		adds := v.lattice.Blind(op)
-		byElement := (adds || e.Last == e.After) && v.byValue(op) // a write to a register observes whatever is there
+		adds := v.lattice.Blind(op)                                         // a blind operation, such as an addition, does not depend on the state
+		byElement := (adds || e.Last == e.After) && v.identifiesByValue(op) // a write to a register observes whatever is there
 		if byElement {
-			prepared, _ := base.Prepare(0, op) // cannot fail: byValue has prepared op
+			prepared, _ := base.Prepare(0, op) // cannot fail: identifiesByValue has prepared op
 			_, _ = v.renamed(prepared, func(r crdt.Run, _ func(crdt.Run)) { live = append(live, r) })
 		}
 

@@ -7,8 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A store belongs to one cluster and one principal. After a Mismatch, the application makes the store start over. Whatever the
-// silos may lack then becomes a resubmission, a refusal or a leftover.
+// A store belongs to one cluster and one principal. After a Mismatch, the application makes the store start over, which discards
+// its copies and pending changes. Whatever the silos may lack then becomes a resubmission, a refusal or a leftover (a state that is
+// set aside for the application to read).
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. An opening is the random name under which a device makes changes during one run. A resubmission is a change that
+// waits to be pushed again, to a cluster that has lost it.
 
 // StartOver discards all changes and bases, and forgets the cluster and the principal. The pending changes of this store become
 // refusals. Everything else that the silos may lack becomes leftovers, which are kept until a silo names another principal. The
@@ -113,13 +118,13 @@ func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit
 			rs.refused.refuse(e, "")
 		case resubmit && (e.own || e.isNoOp()):
 			v.resubmissions = append(v.resubmissions, &entry{
-				Change:        e.Change,
-				originalOrder: e.order(),
-				own:           e.own,
-				done:          e.done,
-				ahead:         e.ahead,
-				ledgerDot:     e.ledgerDot,
-				answeredAt:    e.answeredAt,
+				Change:          e.Change,
+				originalOrder:   e.order(),
+				own:             e.own,
+				done:            e.done,
+				futureTimestamp: e.futureTimestamp,
+				ledgerDot:       e.ledgerDot,
+				answeredAt:      e.answeredAt,
 			})
 
 			if e.own && e.done && !inBase && e.Opening.Born < rs.clock.now()-oldAge { // the ledger may have forgotten the opening without having the change

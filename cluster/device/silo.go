@@ -6,6 +6,11 @@ import (
 )
 
 // This file begins and ends sessions with a silo, and passes each field of the silo's messages to the component that it concerns.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it. A fetch asks the silo for the data that
+// some bases lack, and subscribes to their later deltas. A delta from the silo is staged (buffered) until it may be merged into the
+// base. The cut is the ledger position up to which all bases contain all groups. A silo confirms a base when it allows the device
+// to read the variable.
 
 const (
 	// MaxChanges bounds the changes of one push, and MaxWants the variables of one fetch.
@@ -199,7 +204,7 @@ func (m *Machine) handleFetched(f *Fetched) {
 		}
 
 		// A base that no silo had confirmed for Config.Keep can be read again after this fetch, even if it has not changed.
-		hidden := v.complete && m.visibleState.unreadable(v) != nil
+		wasUnreadable := v.complete && m.visibleState.unreadable(v) != nil
 		v.fetch = 0
 		m.out.wake()
 
@@ -212,14 +217,14 @@ func (m *Machine) handleFetched(f *Fetched) {
 			v.stale = true
 			m.pusher.postpone(v, p.Reason)
 		default:
-			v.arrived = true
+			v.fetchEnded = true
 			v.audit.differs = false
 			v.created = false
 			v.denied = ""
 			m.vars.setWaitReason(v, "")
 			m.vars.confirm(v, m.clock.now())
 
-			if hidden {
+			if wasUnreadable {
 				m.out.changed(v)
 			}
 
@@ -246,7 +251,7 @@ func (m *Machine) confirm() {
 // replica's deltas.
 func (m *Machine) Current(id wire.ID) bool {
 	v := m.vars.byID[id]
-	return v != nil && (m.silo.isSubscribed(v) && !v.arrived || v.awaitsPermission)
+	return v != nil && (m.silo.isSubscribed(v) && !v.fetchEnded || v.awaitsPermission)
 }
 
 // Postponed reports whether the silo could not serve a variable when it was last asked.

@@ -14,6 +14,13 @@ import (
 // This file defines the layout of the device's store: its keys, the records of the device and of changes and bases, and
 // Machine.Load, which the host calls with each record before Start. The components write records through the outbox. Earlier
 // releases may open the same store, and several fields exist to detect or survive that.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. An opening is the random name under which a device makes changes during one run. A novelty is the part of a delta
+// that was new to a state. A resubmission is a change that waits to be pushed again, to a cluster that has lost it. A store starts
+// over when it discards its copies and pending changes, because it has connected to another cluster or principal, or to a cluster
+// that was rolled back. A leftover is a state that the store has set aside when it started over. The host is the code that drives
+// the Machine.
 
 // Each key in the store begins with one of these prefixes. Numbers in keys are 8 bytes, big-endian.
 //
@@ -155,7 +162,7 @@ func (e *entry) encode(owner string) []byte {
 	c := e.Change
 	c.Group = commit.Group{}
 	return putStoredChange(nil, &storedChange{
-		[]commit.Change{c}, e.own, e.done, owner, e.ledgerDot, e.answeredAt, e.ahead, e.Group, e.hidden, e.originalOrder, e.notBefore,
+		[]commit.Change{c}, e.own, e.done, owner, e.ledgerDot, e.answeredAt, e.futureTimestamp, e.Group, e.hidden, e.originalOrder, e.notBefore,
 	})
 }
 
@@ -286,15 +293,15 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	switch key[0] {
 	case resubmissionPrefix:
 		m.resubmitter.load(&entry{
-			Change:        changes[0],
-			position:      position,
-			originalOrder: s.originalOrder,
-			own:           s.own,
-			done:          s.done,
-			ahead:         s.ahead,
-			ledgerDot:     s.ledgerDot,
-			answeredAt:    s.answeredAt,
-			notBefore:     s.notBefore,
+			Change:          changes[0],
+			position:        position,
+			originalOrder:   s.originalOrder,
+			own:             s.own,
+			done:            s.done,
+			futureTimestamp: s.ahead,
+			ledgerDot:       s.ledgerDot,
+			answeredAt:      s.answeredAt,
+			notBefore:       s.notBefore,
 		}, s.cluster)
 	case refusedPrefix:
 		m.refused.add(&refusal{Refused: Refused{position, changes[0]}, cluster: s.cluster})
@@ -302,15 +309,15 @@ func (m *Machine) loadChange(key string, value []byte) error {
 		m.refused.noteRedone(position, changes[0], changes[len(changes)-1])
 	default:
 		m.logs.load(&entry{
-			Change:        changes[0],
-			position:      position,
-			originalOrder: s.originalOrder,
-			own:           s.own,
-			maybeApplied:  true,
-			hidden:        s.hidden,
-			done:          s.done,
-			ahead:         s.ahead,
-			notBefore:     s.notBefore,
+			Change:          changes[0],
+			position:        position,
+			originalOrder:   s.originalOrder,
+			own:             s.own,
+			maybeApplied:    true,
+			hidden:          s.hidden,
+			done:            s.done,
+			futureTimestamp: s.ahead,
+			notBefore:       s.notBefore,
 		})
 	}
 

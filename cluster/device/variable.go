@@ -10,6 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. A delta from the silo is staged (buffered) until it may be merged into the base. An opening is the random name under
+// which a device makes changes during one run, and a sequence is the numbered changes of one opening to one variable. A receipt is
+// the ledger's record of which changes of a sequence it has processed. An ordinal is an in-memory number that orders the pending
+// changes of all variables. A draft is a change that has not been stored yet. The cut is the ledger position up to which all bases
+// contain all groups. A range is the set of variables whose keys have a prefix that the device holds. A statement is a snapshot of
+// a variable that a silo has signed.
+
 // variable is a device's state for one variable: its base, its log, and what it shows. The components of a Machine share these
 // records. Each group of fields points to the type or the file that explains it.
 type variable struct {
@@ -46,7 +54,7 @@ type variable struct {
 	chunks        storedBase // the records of the staged deltas from a fetch
 	chunksValid   bool       // the loaded header relies on those records
 	answered      []Receipt  // the receipts from answers that the base lacks
-	arrived       bool       // a fetch has ended
+	fetchEnded    bool       // a fetch has ended, and the staged deltas have not been merged since
 
 	// The changes that the base lacks. See changeLogs.
 	log           []*entry
@@ -98,21 +106,21 @@ type entry struct {
 
 	notBefore int64 // its timestamp, if only a peer's clock has confirmed it; see change_timestamps.go
 
-	ahead          bool // its timestamp was in the future when it was pushed
-	timestampOK    bool // its timestamp is known not to be in the future
-	isReceiptQuery bool // it is not in a log, and only asks for a receipt
-	maybeApplied   bool // the ledger may have applied it without this device's knowledge
-	hidden         bool // it is not shown: its group was refused, or a statement lists it as refused
-	done           bool // the ledger has answered; Refusal is set if the change had no effect
-	applied        bool // that answer is stored, and is not a refusal
-	removed        bool // it has been removed from its log
+	futureTimestamp bool // its timestamp was in the future when it was pushed
+	timestampOK     bool // its timestamp is known not to be in the future
+	isReceiptQuery  bool // it is not in a log, and only asks for a receipt
+	maybeApplied    bool // the ledger may have applied it without this device's knowledge
+	hidden          bool // it is not shown: its group was refused, or a statement lists it as refused
+	done            bool // the ledger has answered; Refusal is set if the change had no effect
+	applied         bool // that answer is stored, and is not a refusal
+	removed         bool // it has been removed from its log
 }
 
 // order returns a number that increases with each change of a store, and that HandBack preserves.
 func (e *entry) order() uint64 { return cmp.Or(e.originalOrder, e.position) }
 
-// after returns the index of the first entry of the log that is later than an ordinal.
-func (v *variable) after(ordinal uint64) int {
+// indexAfter returns the index of the first entry of the log that is later than an ordinal.
+func (v *variable) indexAfter(ordinal uint64) int {
 	return sort.Search(len(v.log), func(i int) bool { return v.log[i].ordinal > ordinal })
 }
 

@@ -9,6 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// In this file, the base of a variable is the device's copy of it as the silos have it.
+
 // variableTable contains all variables for which the device keeps any state. It also writes their headers (the records with their
 // flags and receipts) and their bases to the store.
 type variableTable struct {
@@ -113,10 +115,10 @@ func (t *variableTable) setWaitReason(v *variable, reason string) {
 // Lacking reports whether the silo has postponed a variable because the silo's own build does not declare it. It matches the text
 // of the reason, which is the same in all releases. The reason has that text too if only another silo lacks the variable. That
 // case does not count, because the connected silo still sends the variable's base.
-func (m *Machine) Lacking(id wire.ID) bool { return m.vars.lacking(id) }
+func (m *Machine) Lacking(id wire.ID) bool { return m.vars.siloLacksKind(id) }
 
-// lacking implements [Machine.Lacking].
-func (t *variableTable) lacking(id wire.ID) bool {
+// siloLacksKind implements [Machine.Lacking].
+func (t *variableTable) siloLacksKind(id wire.ID) bool {
 	reason := t.waiting[id]
 	return strings.Contains(reason, wire.ErrNoSuchKind.Error()) && !strings.Contains(reason, "in an atomic block yet")
 }

@@ -15,6 +15,11 @@ import (
 // change of the variable. holds.logChange calls showNext for each new change, and bases.absorb calls advance when a base
 // advances. Both update the cached state with a delta, and append the novelty to the variable's delta buffer, from which
 // watchers catch up. If no delta can express the update, invalidate drops the cache, and watchers get the whole state.
+//
+// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
+// base lacks. An opening is the random name under which a device makes changes during one run. A receipt is the ledger's record of
+// which of a device's changes to a variable it has processed. A novelty is the part of a delta that was new to a state. A silo
+// confirms a base when it allows the device to read the variable. The host is the code that drives the Machine.
 
 // visibleState decides whether the application may read a variable, and computes what it sees: the base, joined with the effects of
 // the log, of the changes from friends, and of the overlay (a local layer: see Machine.Overlay). It caches the result in
@@ -243,6 +248,8 @@ func (d *visibleState) effect(v *variable, e *entry, own []byte, withdraw bool) 
 		return nil, own
 	}
 
+	// The field Became translates each range of observed dots. Here it yields all names that the device has for them, and
+	// receipt.Became yields the ledger's names.
 	naming := &crdt.Naming{After: e.After, Writer: commit.Actor, Withdraw: withdraw, Became: func(r crdt.Run, each func(crdt.Run)) error {
 		each(r)
 		if d.friends != nil {

@@ -45,7 +45,8 @@ type Config struct {
 	WebRTC     bool
 	ICEServers []ICEServer
 	// Friends lets the node connect to devices of other principals too, and exchange the variables passed to Node.Share. Set it to
-	// the result of friends.Enable. Opening a store without it deletes the grants, and the pending changes of friends.
+	// the result of friends.Enable. Opening a store without it deletes the grants (the silos' signed permissions to share), and the
+	// pending changes of friends.
 	Friends *Friends
 
 	// Keep is how long the node shows a copy after a silo last confirmed it. It limits how long a device that stays offline can
@@ -107,7 +108,7 @@ func (c Config) kinds() (map[string]wire.Kind, error) {
 	kinds := map[string]wire.Kind{record.Name: record.Kind()}
 	for _, k := range c.Grains {
 		if other, duplicate := kinds[k.Name()]; duplicate {
-			return nil, &ConfigError{"Grains", other.Clash(k)}
+			return nil, &ConfigError{"Grains", other.Clash(k)} // Clash explains that two kinds have the same name
 		}
 		if v := k.Variable(); v != nil && v.Problem != nil {
 			return nil, &ConfigError{"Grains", fmt.Sprintf("variable %q: %v", k.Name(), v.Problem)}

@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// This file connects the state machine to sessions. The link calls attach for each new session with a silo, and package peer
-// calls servePeer for each new peer. Each session is wrapped in a connection. Incoming messages are decoded and given to the
-// state machine in one step. Node.applyEffects puts outgoing messages on the connection's queue, and a goroutine of the
-// connection sends them.
+// This file connects the state machine to sessions. The link (Node.link, which maintains the connection to the silos) calls attach
+// for each new session with a silo, and package peer calls servePeer for each new peer. Each session is wrapped in a connection.
+// Incoming messages are decoded and given to the state machine in one step. Node.applyEffects puts outgoing messages on the
+// connection's queue, and a goroutine of the connection sends them.
 //
 // The state machine has one session for each device.PeerID, and all sessions with silos have the id device.Silo. A session may
 // still deliver a message, or end, after its connection was dropped or replaced. So both events are ignored unless
@@ -124,7 +124,7 @@ func (n *Node) drop(id device.PeerID) {
 	if id == device.Silo {
 		n.machine.Disconnect()
 	} else {
-		n.machine.Part(id)
+		n.machine.Part(id) // removes the peer
 	}
 }
 
@@ -197,7 +197,7 @@ func (n *Node) servePeer(ctx context.Context, c session.Conn) {
 	n.step(func(m *device.Machine) {
 		n.lastPeer++
 		disconnect = n.connect(n.lastPeer, s)
-		m.Meet(n.lastPeer)
+		m.Meet(n.lastPeer) // adds the peer
 
 		if n.friends != nil { // the changes of friends travel between peers too
 			detachFriends = n.friends.Meet(n.lastPeer, s)

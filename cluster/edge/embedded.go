@@ -11,8 +11,8 @@ import (
 )
 
 // This file implements embedded.Node, the methods beyond the public API that package worker needs to serve the TypeScript client.
-// The worker may put a receipt into the context of a write. A receipt is a record of the worker that is stored atomically with
-// the change, so that after a restart the worker can tell whether the write was made.
+// That package runs the node in a web worker. The worker may put a receipt into the context of a write. A receipt is a record of
+// the worker that is stored atomically with the change, so that after a restart the worker can tell whether the write was made.
 
 var _ embedded.Node = (*engine)(nil)
 
@@ -45,8 +45,8 @@ func (e *engine) Prefix(family, text string) embedded.Range {
 	return Range[string]{prefix{node: (*Node)(e), id: wire.NewID(family, text)}, func(key string) (string, error) { return key, nil }}
 }
 
-// Persist implements embedded.Node. It waits until the writer has stored the copies that reads show. It returns at once if no
-// record is queued or being written, and with the writer's error if the last write of copies has failed.
+// Persist implements embedded.Node. It waits until the writer (writer.go) has stored the copies that reads show. It returns at once
+// if no record is queued or being written, and with the writer's error if the last write of copies has failed.
 func (e *engine) Persist(ctx context.Context) error {
 	w := e.writer
 	w.mu.Lock()

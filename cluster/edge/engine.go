@@ -15,9 +15,11 @@ import (
 )
 
 // Handles of variables and views call a wire.Engine, on the application's goroutines. This file implements that interface for the
-// node. A plain read or write goes to the device.Machine under Node.mu, and a write then waits until the writer has stored it. An
-// operation inside Node.Group goes to the group. An operation that needs replicas, or is part of a transaction, goes to the silo
-// once the variable's pending changes have been flushed.
+// node. A plain read or write goes to the device.Machine under Node.mu, and a write then waits until the writer goroutine
+// (writer.go) has stored it. An operation inside Node.Group goes to the group. An operation that needs replicas, or is part of a
+// transaction, goes to the silo once the variable's pending changes have been flushed. wire.BlockOf returns the transaction of a
+// context, or nil. A wire.Tail is a watcher's position in the recent deltas of a variable, and Machine.Pull advances it to the
+// present.
 //
 // The types engine, local and lockedNode are all conversions of Node. They exist only to keep their methods out of its public
 // API.
@@ -220,8 +222,8 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return wrapErr(id, asErrFull(err))
 }
 
-// writesAtSilo reports whether a write must bypass the state machine. Once.Silo is set when retrying a write that a replica may
-// have applied already. The retry must go to that replica.
+// writesAtSilo reports whether a write must bypass the state machine. Once holds the idempotency key of a write, and Once.Silo is
+// set when retrying a write that a replica may have applied already. The retry must go to that replica.
 func writesAtSilo(ctx context.Context) bool {
 	consistency := wire.ConsistencyOf(ctx)
 	return needsReplicas(consistency) || wire.BlockOf(ctx) != nil || consistency.Once != nil && consistency.Once.Silo != ""
@@ -371,6 +373,7 @@ func (e *engine) Tell(ctx context.Context, observer wire.ObserverRef, t wire.Tol
 //   - Still holds Node.mu while a view pulls all its sources, so that the view shows all of a group or none.
 //   - Ages increases when a copy may have expired without any other event. A view then pulls all its sources again.
 //   - Overlay applies the write of a process in memory only. The write is never stored or pushed, and DropOverlay undoes it.
+//   - Settled reports whether the node is online, and shows no pending change.
 type local Node
 
 func (l *local) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {

@@ -36,7 +36,7 @@ func (n *Node) Group(ctx context.Context, f func(ctx context.Context) error) err
 	if outer := n.groupOf(ctx); outer != nil {
 		return outer.fail(f(ctx))
 	}
-	if wire.BlockOf(ctx) != nil {
+	if wire.BlockOf(ctx) != nil { // ctx belongs to a transaction
 		return errTxnInGroup()
 	}
 
@@ -83,7 +83,8 @@ type group struct {
 	failure error         // the first error
 }
 
-// withMachine is Node.whenHeld for an operation inside the group. It rejects operations that require a silo.
+// withMachine is Node.whenHeld for an operation inside the group. It rejects operations that require a silo, such as the retry of a
+// write that a replica may have applied already (Once.Silo).
 func (g *group) withMachine(ctx context.Context, id wire.ID, f func(*device.Machine) error) error {
 	if consistency := wire.ConsistencyOf(ctx); needsReplicas(consistency) || consistency.Once != nil && consistency.Once.Silo != "" {
 		return fmt.Errorf("a group reads and writes on the device. Leave out the level, the session or the receipt: %w", wire.ErrUnsupported)

@@ -14,10 +14,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A node holds a variable because of Hold or Create, or because the application has used it. Reads and writes go through
-// whenHeld, which first tries the state machine. If the copy is missing, whenHeld connects, waits in fetch for the silo or a peer
-// to send the copy, and tries once more. The state machine decides what to fetch and to release. Ranges are in range.go, and
-// package mirror keeps the copies of views.
+// A node holds a variable because of Hold or Create, or because the application has used it. Reads and writes go through whenHeld,
+// which first tries the state machine. If the copy is missing, whenHeld connects, waits in fetch for the silo or a peer to send the
+// copy, and tries once more. The state machine decides what to fetch and to release. Ranges are in range.go, and package mirror
+// keeps the copies of views.
+//
+// The state machine is a device.Machine. Its method Borrow requests a copy that may be evicted. Asked reports whether a variable
+// has been requested, Current whether its copy has been compared with a replica in this session, and Lacking whether the silo's
+// build does not declare it.
 
 // Holdable is the handle of a variable, a [Range], a dataflow.View or a dataflow.Group.
 type Holdable interface{ ID() grains.ID }

@@ -22,10 +22,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A Node wraps a device.Machine, which has no I/O and no locks. Callers, connections, the ticker and the writer all reach the
-// state machine under mu, usually through step. applyEffects then queues the state machine's records and messages, and wakes the
-// goroutines that wait in await. Open loads the store into the state machine, and starts the writer, the peers, the link to the
-// silos and the views.
+// A Node wraps a device.Machine, which has no I/O and no locks. Callers, connections, the ticker and the writer (the goroutine that
+// writes the store) all reach the state machine under mu, usually through step. applyEffects then queues the state machine's
+// records and messages, and wakes the goroutines that wait in await. Open loads the store into the state machine, and starts the
+// writer, the peers, the link to the silos and the views.
 
 type place = wire.AtPlace
 
@@ -68,7 +68,8 @@ type Node struct {
 	waiterCounts   map[wire.ID]int           // how many callers wait for each variable
 }
 
-// The key prefix of the copies of views, and the key of the ticket for peers. The state machine does not use these keys of the store.
+// The key prefix of the copies of views, and the key of the ticket, the credential with which the node proves its principal to
+// peers. The state machine does not use these keys of the store.
 const viewsPrefix, ticketKey = "w", "t"
 
 // Open loads the store and returns a node, without waiting for a silo. The node connects in the background, and reconnects
@@ -248,7 +249,7 @@ func (n *Node) start(ticket []byte) (err error) {
 		n.step(func(*device.Machine) { n.startTicks(n.lifetime) })
 	}
 
-	// Notify d of the changes that happened while it was being created.
+	// Notify d of the changes that happened while it was being created. SettledChanged reports a change of n.synced.
 	d.SettledChanged()
 	for _, id := range n.Held() {
 		d.VariableChanged(id)
@@ -280,7 +281,7 @@ func (n *Node) applyEffects() {
 	}
 
 	if n.friends != nil {
-		n.friends.Act()
+		n.friends.Act() // sends the messages to friends, and the requests to the silo on their behalf
 	}
 
 	d := n.derived.Load()
@@ -305,7 +306,7 @@ func (n *Node) applyEffects() {
 		}
 	}
 
-	if effects.Moved {
+	if effects.Moved { // something has happened that a caller may be waiting for
 		n.wakeLocked()
 	}
 }

@@ -7,12 +7,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/device"
 )
 
-// This file batches the pushes of a node in a browser. It runs on the writer's goroutine. A page has one thread, so a push and
-// its answer delay the writes that they coincide with.
+// This file batches the pushes of a node in a browser. It runs on the goroutine of the writer, which writes the store (writer.go).
+// A page has one thread, so a push and its answer delay the writes that they coincide with.
 //
 // A write loop is a sequence of writes without pauses. The writer delays pushes during a loop (Machine.GiveWay), for at most
-// maxPushDelay. It needs no timer for that, which matters because browsers throttle the timers of hidden tabs. The last write of
-// a loop, or a single write, is pushed immediately.
+// maxPushDelay. Machine.Hurry then pushes all changes made so far. The writer needs no timer for that, which matters because
+// browsers throttle the timers of hidden tabs. The last write of a loop, or a single write, is pushed immediately.
 //
 // A burst of writes has short pauses between them, as when the user drags something. Pushes are delayed during a burst too. They
 // are sent right after a write, so that the answer is processed and stored in the following pause. Only a timer can detect the

@@ -133,7 +133,7 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 
 	var stored <-chan error
 	redoChange := func() error {
-		records, err := n.machine.Remake(r.change)
+		records, err := n.machine.Remake(r.change) // creates the change again, and returns the records to store
 		n.applyEffects()
 		if len(records) > 0 {
 			stored = n.writer.commit(records...)

@@ -56,11 +56,11 @@ func (n *Node) HandBack(ctx context.Context) error {
 
 // startOver calls reset, which turns the store into that of a new device, and returns when the result is on disk. It first waits
 // until no change is being written to the store. In the same step as reset it closes all sessions, so that no message for the old
-// state reaches the new one. It then drops the data that is kept outside the state machine: the ticket for peers, and the copies
-// of views.
+// state reaches the new one. It then drops the data that is kept outside the state machine: the credential for peers (the ticket),
+// and the copies of views.
 func (n *Node) startOver(ctx context.Context, reset func(*device.Machine) error) (resetErr error) {
 	err := n.await(ctx, func(m *device.Machine) bool {
-		if m.Drafts() > 0 {
+		if m.Drafts() > 0 { // some changes have not been stored yet
 			return false
 		}
 

@@ -80,7 +80,7 @@ func (n *Node) readStatus() Status {
 	s.Peers = n.machine.Peers()
 	s.Pending = n.machine.Count()
 	s.Refused = n.machine.CountRefused()
-	s.Waits = n.machine.Why()
+	s.Waits = n.machine.Why() // the reason why changes or updates are delayed, or ""
 	s.Undeclared = n.machine.CountUndeclared()
 	s.Leftovers = len(n.machine.Leftovers())
 
@@ -140,7 +140,8 @@ func (n *Node) Flush(ctx context.Context) error { return n.flush(ctx, wire.ID{},
 
 // flush is Flush for one variable, or for all variables if id is zero. If whileOnline is set, it gives up when the session ends.
 func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
-	// ordinal identifies the changes made so far, so later changes do not prolong the wait.
+	// Hurry pushes the changes made so far without delay, and returns the number of the last one. Waits reports whether any change
+	// up to that number is still pending, so later changes do not prolong the wait.
 	var ordinal uint64
 	n.step(func(m *device.Machine) { ordinal = m.Hurry() })
 	isPending := false

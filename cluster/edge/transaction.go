@@ -24,7 +24,7 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 	if (*Node)(e).groupOf(ctx) != nil {
 		return errTxnInGroup()
 	}
-	if wire.BlockOf(ctx) != nil { // a nested transaction is part of the outer one
+	if wire.BlockOf(ctx) != nil { // ctx has a transaction already, and a nested transaction is part of the outer one
 		return e.link.Engine().Atomic(ctx, c)
 	}
 

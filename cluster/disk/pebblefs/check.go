@@ -15,9 +15,9 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Open calls check before pebble sees the directory. Pebble would silently lose data after some kinds of damage: a broken end of
-// a log or manifest, a missing log, or a missing marker file. check compares the logs and manifests with the watermarks that were
-// recorded at each sync (pebblefs.go), and looks for the files that must be there.
+// Open calls check before pebble sees the directory. Pebble would silently lose data after some kinds of damage: a broken end of a
+// log or manifest, a missing log, or a missing marker file. check compares the logs and manifests with their watermarks, which are
+// the length and the checksum that were recorded at each sync (pebblefs.go), and looks for the files that must be there.
 
 // SyncedFile is the name of the file that holds the watermarks of pebble's logs and manifests. Pebble itself mistakes a damaged
 // record at their end for one that a crash cut short. It drops that record, and in the case of a manifest also the tables that

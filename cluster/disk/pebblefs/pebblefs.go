@@ -18,10 +18,10 @@ import (
 //
 // Pebble ends the process when it cannot write its log, sync the directory of a new log, or close the old log (rotateWAL panics
 // while its own mutex is unlocked, which no recover can repair). It also retries a failed flush without any delay. So FS records
-// the first failure, and from then on discards what pebble writes: new files are created in memory, old files stay as they are,
-// and nothing is removed. The owner acknowledges nothing more, because it checks [FS.Err] after pebble has reported success.
-// Nothing reaches the disk after the failure. So when the database is opened again, the disk contains what was written up to some
-// moment, which includes everything that was acknowledged.
+// the first failure, and from then on discards what pebble writes: new files are created in memory, old files stay as they are, and
+// nothing is removed. The code that uses the database acknowledges nothing more, because it checks [FS.Err] after pebble has
+// reported success. Nothing reaches the disk after the failure. So when the database is opened again, the disk contains what was
+// written up to some moment, which includes everything that was acknowledged.
 //
 // The last steps of pebble.Open, which rename a file and list the directory, must not fail either. pebble.Open would return
 // without stopping its background work, which then panics.
@@ -32,7 +32,7 @@ type FS struct {
 	inner      vfs.FS // the file system that was passed to Open
 	dir        string
 	memory     vfs.FS      // holds the files that are created after the failure
-	watermarks *disk.Marks // set after each sync of a log or manifest, and compared by check at the next Open
+	watermarks *disk.Marks // the synced length and checksum of each log and manifest, which check compares at the next Open
 	failure    atomic.Pointer[error]
 	onFailure  func(error)
 	purges     atomic.Int32 // the running calls of Purge.Run; no log is reused while there are any
@@ -87,7 +87,7 @@ func (d *FS) wrapForWriting(f vfs.File, name string) *writableFile {
 }
 
 // dropWatermark forgets the watermark of a file that pebble rewrites from scratch, as after a crash during the creation of a
-// database.
+// database. Marks.Renew removes the watermark durably.
 func (d *FS) dropWatermark(name string) {
 	if !d.failed() {
 		if err := d.watermarks.Renew(d.FS.PathBase(name)); err != nil {

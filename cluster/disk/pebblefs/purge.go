@@ -18,8 +18,8 @@ import (
 
 // Purge supports the erasure of a user's data: it removes deleted records from the disk. Pebble keeps a deleted record in three
 // ways: its value in an older table, its key in a tombstone, and that key in the manifest if a table has ever begun or ended with
-// it. So Run waits for older snapshots to close, and compacts the spans until they have no old tombstones. Then it makes pebble
-// replace its manifests and logs, and waits until the old files are gone.
+// it. So Run waits for older snapshots to close, and compacts the spans (key ranges) until they have no old tombstones. Then it
+// makes pebble replace its manifests and logs, and waits until the old files are gone.
 
 // ErrInUse means that a purge has timed out waiting for readers of the old data.
 var ErrInUse = errors.New("a backup or a long scan still reads the old states")

@@ -128,14 +128,14 @@ func (d *driver) Meet(id device.PeerID, s *session.Session) (detach func()) {
 // addLink routes the friend messages of a session to device.Friends. cert is nil for a peer. The caller holds the node's lock,
 // and detach acquires that lock itself.
 func (d *driver) addLink(id device.PeerID, s *session.Session, cert *grant.Certificate) (detach func()) {
-	d.links[id] = link{s, d.node.Line(s)}
+	d.links[id] = link{s, d.node.Line(s)} // Line creates the queue of outgoing messages
 	s.HandleNotify(session.ServiceFriends, func(b []byte) error {
 		message, err := friend.DecodeMessage(b)
 		var delay time.Duration
 		if err == nil {
 			d.node.Step(func(*device.Machine) {
 				err = d.Receive(id, message)
-				delay = d.Pause(id, len(b))
+				delay = d.Pause(id, len(b)) // applies the rate limit
 			})
 		}
 
@@ -151,6 +151,7 @@ func (d *driver) addLink(id device.PeerID, s *session.Session, cert *grant.Certi
 		return nil
 	})
 
+	// Meet adds the connection to device.Friends, and Part removes it.
 	d.Friends.Meet(id, cert)
 	return func() {
 		d.node.Step(func(*device.Machine) {

@@ -8,9 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// A call connects two browsers of one principal by WebRTC. signaller.begin starts it on a goroutine of its own, with a link that
-// has already been admitted. The call exchanges the offer, the answer and the ICE candidates through a silo, and then serves the
-// data channel. It needs no proof of identity, because silos relay signals only between sessions of one principal.
+// A call connects two browsers of one principal by WebRTC. signaller.begin starts it on a goroutine of its own, with a link (the
+// entry of a connection in Peers.links) that has already been admitted. The call exchanges the offer, the answer and the ICE
+// candidates through a silo, and then serves the data channel. It needs no proof of identity, because silos relay signals only
+// between sessions of one principal.
 
 // A call is one connection whose signalling goes through a silo, from its offer to its end.
 type call struct {

@@ -12,9 +12,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// This file authenticates the other browser of a pairing, once the data channel is open. The invitation and its reply prove
-// nothing, so each side sends a Greeting with proofs over both DTLS fingerprints: HMACs under its ticket for a peer, and a
-// signature for a friend. Then both report whether they have admitted the connection. All of this runs on the pairing's goroutine.
+// This file authenticates the other browser of a pairing (a connection that is set up by an invitation), once the data channel is
+// open. The invitation and its reply prove nothing, so each side sends a Greeting with proofs over both DTLS fingerprints: HMACs
+// under its ticket for a peer, and a signature for a friend. Then both report whether they have admitted the connection. All of
+// this runs on the pairing's goroutine.
+//
+// A ticket is the credential from a silo with which the devices of one principal authenticate each other, and has one secret seed
+// per day. A binding (channel binding) is a byte string that is unique to one side of one connection.
 
 // bindingOf returns the bytes that one side signs. signer is the invitation or reply of that side, and verifier is that of the
 // other side. Browsers create a certificate for each connection. So a proof is invalid on any other connection, and also if

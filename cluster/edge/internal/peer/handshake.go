@@ -24,6 +24,9 @@ import (
 // exchange of node ids, an exchange of proofs between friends (handshake_friend.go), and an exchange of admission results. Peers
 // authenticate within TLS, by a key that both derive from their tickets. The protocol name (ALPN) tells the listener whether a peer
 // or a friend has dialled.
+//
+// A ticket is the credential from a silo with which the devices of one principal authenticate each other, and has one secret seed
+// per day. A link is the entry of a connection in Peers.links.
 
 var errSelf = errors.New("the node has dialled itself")
 

@@ -11,6 +11,9 @@ import (
 // This file defines the identity of a connection's other end, and the rules that differ between peers and friends: how a friend's
 // proof is checked, how many connections each may have, and how long those connections stay valid. The native handshake and the
 // greeting after an invitation both use this file.
+//
+// A ticket is the credential from a silo with which the devices of one principal authenticate each other. A link is the entry of a
+// connection in Peers.links.
 
 // maxPerFriend limits the connections to the devices of one other principal, so that one principal cannot use up MaxPeers.
 const maxPerFriend = 4

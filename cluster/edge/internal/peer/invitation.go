@@ -11,8 +11,11 @@ import (
 )
 
 // This file defines the text that users transfer from one browser to another, to connect the two without a silo. A pairing
-// (meeting_js.go) shrinks its browser's WebRTC session description with Condense, and shows Invitation.Text. The other side
-// parses the pasted text with FindInvitations, and gives Invitation.Description to its browser. The reply goes back the same way.
+// (meeting_js.go) shrinks its browser's WebRTC session description with Condense, and shows Invitation.Text. The other side parses
+// the pasted text with FindInvitations, and gives Invitation.Description to its browser. The reply goes back the same way.
+//
+// A ticket is the credential from a silo with which the devices of one principal authenticate each other, and has one secret seed
+// per day.
 
 // ErrInvitation means that a text cannot be accepted. The error's message explains why, and what to do.
 var ErrInvitation = errors.New("the invitation cannot be used")

@@ -16,6 +16,9 @@ import (
 // This file limits the node to one connection per remote node. However a connection was established, its goroutine calls admit
 // for a link, then serve, then release. Two nodes may connect to each other at the same time, so the node with the lower id
 // decides which connection stays.
+//
+// A ticket is the credential from a silo with which the devices of one principal authenticate each other. Its Group identifies the
+// principal and the cluster.
 
 // A link is the entry of one connected node in Peers.links. Its context ends when the connection must end. Whoever gets a link
 // from admit must release it.

@@ -18,6 +18,8 @@ import (
 // second passes that text to Accept, and gets a reply with its answer. The first passes the reply to Accept. On each side a
 // pairing has a goroutine, run, which exchanges the descriptions, authenticates the other side (greeting_js.go), and serves the
 // connection. Invite and Accept talk to that goroutine through the pairing's channels.
+//
+// A ticket is the credential from a silo with which the devices of one principal authenticate each other.
 
 const (
 	// invitationTTL is how long the users have to transfer an invitation, and to bring back its reply.

@@ -20,6 +20,9 @@ import (
 // This file establishes connections outside browsers. One goroutine accepts on Config.Listen, and one goroutine per address keeps
 // dialling, with backoff. A dialler tries as a peer first, and as a friend if it is refused. Each new connection goes through
 // Peers.handshake (handshake.go), and is then served on the same goroutine.
+//
+// A ticket is the credential from a silo with which the devices of one principal authenticate each other. A link is the entry of a
+// connection in Peers.links.
 
 const (
 	maxHandshakes    = 32 // limit on concurrent incoming handshakes

@@ -15,6 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
+// A ticket is the credential from a silo with which the devices of one principal authenticate each other.
+
 // Config specifies how a node finds peers. Without Listen, Addrs, WebRTC and Credentials the node has no peers, and requests no
 // ticket. The functions in Config are called on goroutines of this package. They may call Forget, but not Close.
 type Config struct {

@@ -14,7 +14,8 @@ const (
 	flushTimeout   = time.Second // how long close waits for data that was written just before
 )
 
-// rtc is one RTCPeerConnection with its data channel. Calls and pairings both use it.
+// rtc is one RTCPeerConnection with its data channel. Both kinds of connection use it: a call is set up through a silo, and a
+// pairing by an invitation.
 type rtc struct {
 	connection js.Value
 	channel    *channel

@@ -16,6 +16,9 @@ import (
 
 // This file finds the other browsers of the principal, by signals that a silo relays. Each session with a silo has one signaller,
 // whose goroutine starts a call (call_js.go) for each peer and routes the peer's signals to that call.
+//
+// A ticket is the credential from a silo with which the devices of one principal authenticate each other. A call is one WebRTC
+// connection that is set up by signals, and a link is the entry of a connection in Peers.links.
 
 // A node broadcasts a hello, the signal that announces it to the others, when it gets a session, and when it has lost a peer. It
 // repeats the hello at growing intervals, because signals may be lost. When two nodes discover each other, the one with the lower

@@ -12,8 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps the node's ticket current. For each session with a silo, Attach runs renew on a goroutine. setTicket wakes
-// the goroutines that wait for a ticket, and wakes save, which passes the ticket to Config.Save outside of the lock.
+// This file keeps the node's ticket current. A ticket is the credential from a silo with which the devices of one principal
+// authenticate each other. Its Group identifies the principal and the cluster. For each session with a silo, Attach runs renew on a
+// goroutine. setTicket wakes the goroutines that wait for a ticket, and wakes save, which passes the ticket to Config.Save outside
+// of the lock.
 
 const (
 	// A ticket changes once a day. It is requested more often, because timers are suspended while a device sleeps.
