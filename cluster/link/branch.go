@@ -37,7 +37,7 @@ type Branch struct {
 	Mode   Mode
 	Copies *Copies
 	// PassOwn is called before each call that the atomic block makes, and may release the lock of the grain that began the
-	// transaction early. It is nil except in the first attempt of a transaction with a plan.
+	// transaction early. It is nil except in the first attempt of a transaction with a plan (one that declares its grains in advance).
 	PassOwn func(in *Branch, to wire.ID)
 	// Lane is the attempt's permit to run in the serial execution of conflicting transactions. Waits calls Leave when the attempt begins
 	// to wait for anything other than a CPU. It is nil except at the coordinator.
@@ -100,8 +100,9 @@ func (b *Branch) IsDetached(ctx context.Context) bool {
 	return !hasDeadline
 }
 
-// Attach returns a context for one call, which ends with the attempt. A wounded attempt keeps its locks until its function has
-// returned, so a call that the function waits for must end when the attempt is wounded.
+// Attach returns a context for one call, which ends with the attempt. An older transaction may wound the attempt (ask for its
+// abort, as in wound-wait locking). A wounded attempt keeps its locks until its function has returned, so a call that the function
+// waits for must end when the attempt is wounded.
 func (b *Branch) Attach(ctx context.Context) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(b.txCtx.Context, cancel)

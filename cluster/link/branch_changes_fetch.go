@@ -198,6 +198,7 @@ func (c *callerChanges) download(ctx context.Context, wanted scope) ([]commit.Op
 	for {
 		page, err := c.request(ctx, &request)
 		if err != nil {
+			// WithoutFate removes the text of wire.ErrNotExecuted or wire.ErrUnknown, because this error states its own outcome.
 			return nil, fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrAborted)
 		}
 

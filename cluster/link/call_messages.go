@@ -47,8 +47,8 @@ type CallRequest struct {
 	// presents ChangesTicket. Trusted only from silos.
 	ChangesAt     string `pb:"35,if=v.inTransaction(),get=nameOf"`
 	ChangesTicket uint64 `pb:"36,if=v.inTransaction()"`
-	// By is the grant under which the calling grain was activated. Its Kind is "" if the caller is not a grain. Trusted only from
-	// silos.
+	// By is the grant (the right to serve a slot, with its fencing token) under which the calling grain was activated. Its Kind is
+	// "" if the caller is not a grain. Trusted only from silos.
 	By view.Grant `pb:"13,if=len(v.By.Kind)>0"`
 	// Forwarded reports whether a silo has forwarded the call. It is not forwarded again.
 	Forwarded bool `pb:"14"`

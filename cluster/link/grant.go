@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// AppendGrant appends the grant's encoding to b.
+// AppendGrant appends the encoding of a grant (a silo's right to serve one slot of one kind, with its fencing token) to b.
 func AppendGrant(b []byte, g view.Grant) []byte { return putGrant(b, &g) }
 
 // A grant without a kind, or with a slot that does not exist, is refused.

@@ -343,6 +343,7 @@ func (p Peers) askLeader(ctx context.Context, target LeaderAt, r *LeaderRequest)
 	BranchOf(wire.BlockOf(ctx)).Waits()
 	b, err := p.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true, Store: string(target.ID)}, p.Service, r.Append(nil))
 	if err != nil {
+		// Fate classifies the error: not executed, too large, unknown, or nil for an error of the remote handler.
 		cause := Fate(err)
 		if cause == nil {
 			cause = wire.ErrUnknown

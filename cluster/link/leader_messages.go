@@ -48,7 +48,7 @@ type LeaderRequest struct {
 	Slack time.Duration `pb:"11,write=-,clamp=MaxSlack"`
 	// Forgone, for OpForgo, is the attempt that will not submit a decision.
 	Forgone commit.Attempt `pb:"12,if=v.Op==OpForgo"`
-	// Cut names a transaction that reads a commit.Cut. OpValidate then keeps the current values of Reads for it, and OpLoad
+	// Cut names a transaction that reads a snapshot (commit.Cut). OpValidate then keeps the current values of Reads for it, and OpLoad
 	// answers with the kept value if there is one. Older leaders ignore it.
 	Cut commit.ID `pb:"24=Client 25=Seq"`
 	// InParts makes OpLoad answer with as much of the value from Offset on as fits into a message. Release 0.5 ignores both
@@ -108,7 +108,7 @@ const (
 
 	OpList  LeaderOp = 19 // answer the commit.ListQuery in Entry with a commit.ListPage in Result. Only for silos, from format 6 on
 	OpRead  LeaderOp = 32 // answer the ReadRequest in Entry with a ReadReply in Result. Only for silos, if commit.Router.Whole is set
-	OpTally LeaderOp = 33 // answer with commit.Tallies in Result. Only for silos, from format 7 on
+	OpTally LeaderOp = 33 // answer with commit.Tallies (summaries of cross-ledger transactions) in Result. Only for silos, from format 7 on
 )
 
 // LeaderReply answers a LeaderRequest.
@@ -145,8 +145,8 @@ type LeaderReply struct {
 	TakesAll bool `pb:"20"`
 	// Ticket, for OpProposeAll, is set if any outcome is LeaderHeld. It is valid for one request.
 	Ticket uint64 `pb:"21"`
-	// Era, for OpPropose with the changes of a device, is the restore epoch of the ledger at Applied. It is 0 from builds that do
-	// not report it.
+	// Era, for OpPropose with the changes of a device, is the restore epoch of the ledger at Applied. A new restore epoch begins
+	// whenever the ledger may have been rolled back. It is 0 from builds that do not report it.
 	Era uint64 `pb:"26"`
 	// After, for OpPropose with one commit.Register, which assigns a number to a coordinator, is the Seq after which that
 	// coordinator's transaction ids begin. A cluster that has been rolled back, as by a restore, issues the number again, with a

@@ -221,7 +221,7 @@ func (l *Leader) flushOnTimer(ledger int) {
 func (l *Leader) send(ledger int, batch []*Proposal) {
 	defer l.senders.running.Done()
 
-	actor.DeepStack()
+	actor.DeepStack() // grows the stack in advance
 	for q := &l.proposalQueues[ledger]; batch != nil; {
 		l.sendBatch(ledger, batch)
 		l.senders.mu.Lock()

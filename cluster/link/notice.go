@@ -16,7 +16,7 @@ type NoticeKind uint8
 
 // The kinds of notices.
 const (
-	NoticeSubmitted NoticeKind = iota + 1 // from the coordinator: the decision is on its way to the ledger
+	NoticeSubmitted NoticeKind = iota + 1 // from the coordinator: the commit record is on its way to the ledger
 	NoticeCommitted                       // from the coordinator
 	NoticeAborted                         // from the coordinator; also for an attempt that was never submitted
 	NoticeWound                           // to the coordinator: an older transaction needs a lock that the attempt holds

@@ -9,8 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the worker's side of a queue of one-way calls (oneway_queue.go). A method that is about to wait calls Done on its
-// context, and the context then notifies the queue.
+// This file has the worker's side of a queue of one-way calls (oneway_queue.go). The worker is the goroutine that runs the queue's
+// calls, one after another. A method that is about to wait calls Done on its context, and the context then notifies the queue. A
+// call that ends with ErrTold is counted neither as delivered nor as failed.
 
 // Batch is a worker's position in a queue of one-way calls. The worker passes each call to Outbox.Deliver, which may go on to the
 // following calls with [Batch.Next]. Only the worker's goroutine may use it.

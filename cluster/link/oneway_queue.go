@@ -233,7 +233,7 @@ func (b *queueBuffers) swap() {
 
 // runWorker runs calls until its queue is empty and no other queue lacks a worker.
 func (s *queueShard) runWorker() {
-	actor.DeepStack()
+	actor.DeepStack() // grows the stack in advance
 
 	batch := new(Batch)
 	defer batch.abandon()

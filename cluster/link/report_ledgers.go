@@ -15,7 +15,7 @@ type ReportLedger struct {
 	Leads    bool            `pb:"2"`
 	Term     uint64          `pb:"3"`
 	Applied  uint64          `pb:"4"`
-	Prepares int             `pb:"5,get=countOf"` // the number of prepares that wait for their decisions
+	Prepares int             `pb:"5,get=countOf"` // the number of prepared transactions (two-phase commit) that wait for their outcomes
 	Replicas []ReportReplica `pb:"6"`
 }
 

@@ -435,7 +435,7 @@ func Repeats(ctx context.Context, inv wire.Invocation) bool {
 	return calling.Repeats(ctx, inv.Traits())
 }
 
-// prepareRetry prepares the retry of a call that may have run.
+// prepareRetry prepares the retry of a call that may have run. calling.Again returns the id and the retry flag to send from now on.
 func (rc *routedCall) prepareRetry() {
 	rc.earlier, rc.call.Root, rc.call.Retry = calling.Again(rc.inv.Traits(), rc.call.Root)
 }
@@ -478,7 +478,8 @@ func (rc *routedCall) failedResult(cause error, detail string) attemptResult {
 	return attemptResult{done: true, err: rc.fail(cause, detail)}
 }
 
-// callError turns the error of an attempt into the error of the whole call.
+// callError turns the error of an attempt into the error of the whole call. Judge replaces an error that means "not executed" with
+// wire.ErrUnknown if an earlier attempt may have run.
 func (rc *routedCall) callError(err error) error {
 	return rc.earlier.Judge(err, rc.to, rc.inv, rc.call.Root)
 }
@@ -518,6 +519,7 @@ func (rc *routedCall) attempt(ctx context.Context, addr string) attemptResult {
 	b, err := rc.request(ctx, addr)
 	if err != nil {
 		var tooLarge *actor.TooLarge
+		// Fate classifies the error: not executed, too large, unknown, or nil for an error of the remote handler.
 		switch cause := Fate(err); {
 		case err == errBackgroundLimit:
 			return rc.failedResult(wire.ErrOverloaded, "silo "+addr+": "+err.Error())

@@ -9,7 +9,8 @@ import (
 )
 
 // Transport carries messages for hosts that do not import package actor. It sends requests to one service, and notifications to
-// the same service or another. It returns the errors of package wire.
+// the same service or another. It returns the errors of package wire: [Told] wraps the error of a request in wire.ErrNotExecuted,
+// wire.ErrTooLarge or wire.ErrUnknown, unless the remote handler has returned it.
 type Transport struct {
 	Peers    Peers         // for the service that receives requests
 	Notified actor.Service // the service that receives notifications; 0 means the same service
@@ -24,7 +25,7 @@ func (t Transport) notified() actor.Service {
 
 // Request sends a request to a silo.
 func (t Transport) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
-	BranchOf(wire.BlockOf(ctx)).Waits()
+	BranchOf(wire.BlockOf(ctx)).Waits() // signals that the transaction, if any, is about to wait for another node
 	return Told(t.Peers.Request(ctx, to, payload))
 }
 

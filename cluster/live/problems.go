@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 )
 
-// This file turns a snapshot into the problems at the top of the dashboard. snapshotOf calls findProblems last, when silos, links
-// and flows are filled in. Each check adds sentences with advice, and names only a few silos or flows, so that one fault in
-// a large cluster stays readable.
+// This file turns a snapshot into the problems at the top of the dashboard. snapshotOf calls findProblems last, when the silos, the
+// links between them and the flows (outputs of the dataflow graph) are filled in. Each check adds sentences with advice, and names
+// only a few silos or flows, so that one fault in a large cluster stays readable.
 
 // Severity indicates how soon somebody must act.
 type Severity string

@@ -11,9 +11,9 @@ import (
 )
 
 // This file has the Snapshot, which the dashboard gets as state.json. At the end of each poll of the members, Watcher.Look calls
-// snapshotOf under the watcher's lock. snapshotOf derives the condition and the rates of each silo from its samples, pairs what
-// two silos report about each other into links, and merges the outputs of all silos into flows. problems.go then adds the
-// problems.
+// snapshotOf under the watcher's lock. snapshotOf derives the condition and the rates of each silo from its samples (its recent
+// reports of metrics), pairs what two silos report about each other into links, and merges the outputs of all silos into flows.
+// problems.go then adds the problems.
 
 // Snapshot is what the dashboard shows at one moment. Rates cover the last five seconds.
 type Snapshot struct {

@@ -13,11 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// ServeHTTP answers pages, with or without http.StripPrefix:
+// ServeHTTP answers the requests of pages (the application in a browser), with or without http.StripPrefix:
 //
 //	GET  /login/config   {"issuer", "client", "scope", "isDefaultScope", "authParams", "hasSecret", "revokesAll", "now"}
 //	GET  /login/user     {"principal", "name", "email", "roles"} of the bearer token
-//	GET  /login/erasure  {"at"}: when the token's person was last erased, in seconds since 1970, or 0 if no erasure is remembered
+//	GET  /login/erasure  {"at"}: when the token's user was last erased, in seconds since 1970, or 0 if no erasure is remembered
 //	POST /login/token    with a ClientSecret: the provider's token endpoint, for codes with PKCE and for refresh tokens
 //	POST /login/revoke   with a ClientSecret: the provider's revocation endpoint
 //

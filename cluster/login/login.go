@@ -25,8 +25,9 @@ type Config struct {
 	// Issuer is the provider's address, exactly as its tokens spell it: "https://login.shop.example". It begins with https://,
 	// unless it is on this machine.
 	Issuer string
-	// Audience is your client id at the provider. Pages sign in as that client, and send its ID tokens. To accept the tokens of
-	// further clients, such as a mobile app, append their ids with commas: "web,android". Tokens of other clients are refused.
+	// Audience is your client id at the provider. Pages (the application in a browser) sign in as that client, and send its ID
+	// tokens. To accept the tokens of further clients, such as a mobile app, append their ids with commas: "web,android". Tokens of
+	// other clients are refused.
 	Audience string
 	// ClientSecret is the secret of the pages' client, if the provider requires one. It never reaches a browser: pages then send
 	// their token requests through the [Login]. Share that client with no other application. Default: the client is public.
@@ -141,6 +142,7 @@ func New(s *silo.Silo, c Config) (*Login, error) {
 		return nil, err
 	}
 
+	// engine.Door is the entry point to the silo's internals.
 	siloEngine, ok := wire.Of(s).(*engine.Door)
 	if ok {
 		_, ok = siloEngine.Hosted(accounts.UserKind)
@@ -170,6 +172,7 @@ func (l *Login) Who(r *http.Request) (principal string, err error) {
 		return "", err
 	}
 
+	// Pass the claims to the silo through the context. Whole means that the silo must not add a prefix to the principal.
 	logins.Tell(r.Context(), logins.Note{Principal: identity.Principal, Claims: &identity.Claims, Whole: true})
 	return identity.Principal, nil
 }

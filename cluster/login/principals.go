@@ -40,7 +40,7 @@ func keyOf(issuer, subject string) string {
 	return fmt.Sprintf("%x", sha256.Sum256(wire.AppendText(wire.AppendText(nil, issuer), subject)))
 }
 
-// principals finds the principals of persons, and caches them.
+// principals finds the principals of persons (subjects at an issuer), and caches them.
 type principals struct {
 	silo      grains.Caller
 	directory func() *logins.Directory // returns the principals that linked regions share; nil without global variables

@@ -14,9 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file forwards the token requests of pages to the provider, and adds the client secret. Anybody can send such a request.
-// So the relay forwards only listed grants and fields, to the provider's own endpoints. In particular, nobody gets a token for
-// the client itself (client_credentials).
+// This file forwards the token requests of pages (the application in a browser) to the provider, and adds the client secret.
+// Anybody can send such a request. So the relay forwards only listed grants and fields, to the provider's own endpoints. In
+// particular, nobody gets a token for the client itself (client_credentials).
 
 const (
 	// relayTimeout bounds a forwarded request, including its wait while maxRelayed other requests are in flight. A page waits for

@@ -9,8 +9,8 @@ import (
 )
 
 // Watches and views follow a variable by its changes, so that they need not read its whole state each time. A change log keeps
-// the recent novelties (new parts of deltas) of one variable, numbered. A reader's position is a wire.Tail: a change log's id and
-// a number. The first pull creates the change log, Node.applyEffects adds to it, and each tick calls expire.
+// the recent novelties (new parts of deltas) of one variable, numbered. A reader's position is a wire.Tail: a change log's id
+// (Trail) and a number. The first pull creates the change log, Node.applyEffects adds to it, and each tick calls expire.
 
 // The limits of a change log. A reader that is further behind gets the whole state.
 const (

@@ -8,10 +8,10 @@ import (
 )
 
 // This file lets a node leave without losing writes. Drain works for any node, and Close calls leave for a node without a store.
-// A node may have the only copy of a write if it has made the write, forwarded it, or confirmed a delivery of it. So both
-// functions make the node's spread.Machine deliver such variables (send them to a node that wants them), and wait for the
-// receipts that confirm this. Drain does so by dropping the whole interest, and leave by calling Machine.Leave. Machine.HandOver
-// adds the forwarded variables.
+// A node may have the only copy of a write if it has made the write, forwarded it between other nodes, or confirmed a delivery of
+// it. So both functions make the node's spread.Machine deliver such variables (send them to a node that wants them), and wait for
+// the receipts that confirm this. Drain does so by dropping the whole interest (the set of variables that the node holds), and
+// leave by calling Machine.Leave. Machine.HandOver adds the forwarded variables.
 
 // Drain prepares the node to leave permanently. It drops the whole interest. Then it waits until each variable that this node has
 // held or forwarded so far is stored by a node that wants it. A node without a store confirms from memory.

@@ -13,6 +13,9 @@ import (
 // Handles call the methods of engine, on the application's goroutines or in a run of a process (run_engine.go). A write goes to
 // the state machine under Node.mu, and then waits for the store. The host of the views, a derive.Host, reads their input through
 // the type sources.
+//
+// The node's interest is the set of variables that it holds. A novelty is the new part of a delta, and a change log has the recent
+// novelties of one variable (changelog.go).
 
 // engine implements wire.Engine, through which handles use the node.
 type engine struct {
@@ -96,8 +99,8 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 
 	var stored *commit
 	err := n.step(func() error {
-		// A write that may be retried has a wire.Once, and is applied only by its first attempt. That attempt leaves the id of
-		// this incarnation in once.Silo. A later attempt finds the id, and just waits for the store.
+		// A write that may be retried has an idempotency key (wire.Once), and is applied only by its first attempt. That attempt
+		// leaves the id of this incarnation in once.Silo. A later attempt finds the id, and just waits for the store.
 		if once == nil || once.Silo == "" {
 			if err := e.write(id, op); err != nil {
 				return err
@@ -250,8 +253,8 @@ func (b build) uncomputableViewError(view string) error {
 // sources implements derive.Families, through which views read the node's variables.
 type sources Node
 
-// Whole returns 0 unless the node holds the kind completely. After any time during which it did not, the result is a different
-// number, so a view notices that it may have missed changes.
+// Whole returns 0 unless the node holds the kind completely, with all its keys. After any time during which it did not, the result
+// is a different number, so a view notices that it may have missed changes.
 func (s *sources) Whole(kind string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

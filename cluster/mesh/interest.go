@@ -11,8 +11,8 @@ import (
 )
 
 // This file manages the interest, which is the set of variables that a node holds. To change it, setScope first reads from the
-// store the dormant variables that are wanted again. Then, under Node.mu, applyInterest gives the new scope to the state machine,
-// and updates the views and the processes. Open ends with applyInterest too.
+// store the dormant variables (stored, but outside the interest) that are wanted again. Then, under Node.mu, applyInterest gives
+// the new set (a spread.Scope) to the state machine, and updates the views and the processes. Open ends with applyInterest too.
 
 // Interest names variables that a node holds. [Variable], [Family], [Key] and [Prefix] create one.
 type Interest struct{ keyRange spread.Region }
@@ -110,7 +110,7 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 }
 
 // applyInterest sets the interest. It gives the state machine the states that were read from the store: the state machine keeps
-// those that are in the scope, and delivers the others. The caller holds mu.
+// those that are in the scope, and delivers the others: it sends them to nodes that want them. The caller holds mu.
 func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err error) {
 	err = n.machine.SetInterest(scope)
 

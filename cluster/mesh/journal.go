@@ -17,6 +17,9 @@ import (
 // This file defines the layout of a node's store, and the buffer of unwritten records. A variable is stored as numbered records:
 // a whole state, and then deltas. Node.applyEffects adds each change to the journal, and Node.flush (store.go) takes all of them
 // as one batch. The journal itself neither reads nor writes the store.
+//
+// A variable is dormant if it is stored, but the node no longer holds it or the build lacks it. The node delivers a variable that
+// it no longer holds to a node that wants it, which confirms with a receipt.
 
 // The keys of the store. The comments list the rest of each key, and then the value. A name is encoded as a length byte followed
 // by its text.
@@ -97,8 +100,8 @@ type commit struct {
 	err  error
 }
 
-// add buffers a novelty. When the deltas outweigh the stored state, the whole state is written instead. So the records take
-// at most twice the size of the state that was written last.
+// add buffers a novelty (the new part of a delta). When the deltas outweigh the stored state, the whole state is written instead.
+// So the records take at most twice the size of the state that was written last.
 func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 	if j.store == nil {
 		return

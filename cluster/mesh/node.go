@@ -19,6 +19,11 @@ import (
 // handle with the overlay's events, and tick once per period. These two and the application's calls use the state machine under
 // mu. applyEffects then sends the state machine's frames, and passes its changes to the journal, the change logs, the views and
 // the scheduler. The store is written, and processes run, outside mu.
+//
+// The journal buffers the writes to the store, and a change log has the recent changes of one variable. The node holds a kind
+// completely if it holds all its keys. When it stops holding or forwarding a variable, it delivers the variable to a node that
+// wants it, which confirms with a receipt. A barrier is a sequence number that the state machine passes when the node has caught up
+// with its neighbours.
 
 // place is embedded in Node, and makes it a variable.Place. The alias keeps the field unexported.
 type place = wire.AtPlace
@@ -193,7 +198,8 @@ func (n *Node) applyEffects(e spread.Effects) {
 		}
 	}
 
-	// A forwarded variable that has no receipt is stored as dormant and undelivered, so that the next Open delivers it.
+	// A forwarded variable that has no receipt is stored as undelivered, although the node does not hold it, so that the next Open
+	// delivers it.
 	for _, s := range e.Stranded {
 		n.journal.rewrite(s.ID, s.State)
 		n.journal.setDelivered(s.ID, false)
@@ -272,7 +278,7 @@ func (n *Node) joinKindCountGroup() {
 	}
 
 	n.mu.Lock()
-	kindCount, neighbourHasFewer := n.machine.Width()
+	kindCount, neighbourHasFewer := n.machine.Width() // how many kinds this node holds completely
 	n.mu.Unlock()
 
 	// The group's number is the number of those kinds. kindCountGroup is Everybody, which is 0, while the node is in no such group.
@@ -369,6 +375,7 @@ func (n *Node) Close() error { return n.close() }
 func (n *Node) shutDown() error {
 	if !n.environment.Simulated() {
 		n.mu.Lock()
+		// Begin to deliver the variables that this node has forwarded for others.
 		n.machine.HandOver()
 		n.mu.Unlock()
 

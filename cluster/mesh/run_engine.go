@@ -11,14 +11,16 @@ import (
 )
 
 // This file implements the engine through which a process uses its node during one run. A worker of the scheduler calls
-// runEngine.run, without Node.mu. Each read first records a dependency, so that the scheduler runs the job again when that
-// variable changes. A runEngine also loads and saves the record of an invariant, and caches the values that the runs of a process
-// share.
+// runEngine.run, without Node.mu. Each read first records a dependency, so that the scheduler runs the job (the process for one
+// key) again when that variable changes. A runEngine also loads and saves the record of an invariant, and caches the values that
+// the runs of a process share.
 
-// runEngine is the engine of one run of a process: it records what the run reads. It is a wire.Fenced and a wire.Sharer.
+// runEngine is the engine of one run of a process: it records what the run reads. It implements wire.Fenced, which gives a process
+// a durable record for its key, and wire.Sharer, which lets the runs of a process share a computed value.
 //
-// It is not a wire.Recorder. Many nodes run a process concurrently, and any of them may leave, so a record of this node's earlier
-// writes would not tell which elements a set's Assign has to remove. Only the set itself can.
+// It is not a wire.Recorder, which would record the elements that the process has written to a set. Many nodes run a process
+// concurrently, and any of them may leave, so a record of this node's earlier writes would not tell which elements a set's Assign
+// has to remove. Only the set itself can.
 type runEngine struct {
 	engine
 	job   *job
@@ -28,7 +30,7 @@ type runEngine struct {
 func (t *runEngine) run() (err error) {
 	ctx := t.n.lifetime
 	kind := t.job.process.kind
-	if !kind.Stays {
+	if !kind.Stays { // a process with Stays is long-running, so it gets no timeout
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, runTimeout)
 		defer cancel()

@@ -15,8 +15,13 @@ import (
 
 // This file decides when the node's processes and invariants run. Each key of a process is a job, and a run is one call of the
 // process's function for that key (run_engine.go). A run records what it reads. When one of those variables changes, requestRun
-// queues the job again, or delays it until a later tick. After the node has released mu, dispatch starts workers, which take jobs
-// from the queue. dispatch, startWorker and finish are called without Node.mu, and the other methods with it.
+// queues the job again, or delays it until a later tick. After the node has released mu, dispatch starts workers (goroutines),
+// which take jobs from the queue. dispatch, startWorker and finish are called without Node.mu, and the other methods with it.
+//
+// A wire.ProcessKind describes each process. Of names the family for each of whose keys it runs, or is "" if it runs once. Round is
+// the minimum interval between two runs that views cause. Stays marks a long-running process, whose run continues until it fails or
+// the node closes. The node's interest is the set of variables that it holds, and a barrier is a sequence number that the node
+// passes when it has caught up with its neighbours.
 
 const (
 	// runTimeout bounds the context of a run.

@@ -12,7 +12,8 @@ import (
 type Status struct {
 	// Troubles lists the health warnings: what does not work, and what to do about it. A node without any is healthy.
 	Troubles []error
-	// Skipped names the processes that do not run here, for some key or at all, because they use something outside the interest.
+	// Skipped names the processes that do not run here, for some key or at all, because they use something outside the interest
+	// (the set of variables that the node holds).
 	Skipped []string
 
 	Self       overlay.Peer

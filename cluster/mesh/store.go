@@ -17,6 +17,10 @@ import (
 // store with openStore, and SetInterest with loadDormant. Each tick and each waiting write call storeSoon, which starts one
 // writer that flushes the buffer as a batch. After Open, any goroutine that uses the store holds Node.storeLock. Node.mu is never
 // held during I/O, so a stalled disk does not stop reads or forwarding.
+//
+// The node's interest is the set of variables that it holds, and a scope is any set of variables. A stored variable is dormant if
+// it is outside the interest, or the build lacks it. The node delivers a variable that has left the interest to a node that wants
+// it, which confirms with a receipt.
 
 type storedVariable struct {
 	id    wire.ID

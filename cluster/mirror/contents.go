@@ -10,9 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// contents is the copy of one view. It is a wire.Followed and a follow.Tapped. Code that changes it must hold Copies.mu.
+// contents is the copy of one view. It implements wire.Followed, through which readers use it, and follow.Tapped, through which a
+// second copy can be kept up to date. Its frontier identifies the updates of the source that it contains. Code that changes the
+// copy must hold Copies.mu.
 type contents struct {
-	// The hash of all elements under the seed of the last silo, valid if hashed is set. Copies.mu guards these three fields.
+	// The hash of all elements under the hash seed of the last silo, valid if hashed is set. Copies.mu guards these three fields.
 	setHash exchange.Whole
 	seed    exchange.Seed
 	hashed  bool
@@ -83,6 +85,7 @@ func (c *contents) change(frontier wire.Frontier, reset bool, update func(wire.M
 		return false, err
 	}
 
+	// Queue the change for all watchers. A different Ingress means that the view's source has restarted.
 	c.watchers.Tell(added, removed, reset || frontier.Ingress != c.frontier.Ingress)
 	c.frontier = frontier
 	return follow.Len(added)+follow.Len(removed) > 0, nil

@@ -27,7 +27,8 @@ import (
 //	Piece    one Batch of a snapshot, and whether there is More
 //	Since    the changes after a Version, as one Batch
 //
-// The flag Behind in any message means that the silo cannot continue from this copy.
+// The flag Behind in any message means that the silo cannot continue from this copy. A cell is one entry of the invertible Bloom
+// lookup table that set reconciliation uses. A batch is a list of added and removed elements.
 
 const (
 	// The range of the backoff between attempts to follow a view.
@@ -402,7 +403,7 @@ func (f *follower) confirm(m *exchange.Message, changed bool) {
 		c.changed = append(c.changed, v.name)
 	}
 
-	v.confirmed = c.config.Now()
+	v.confirmedAt = c.config.Now()
 	v.lastErr = nil
 	c.saveConfirmed(v)
 

@@ -15,8 +15,9 @@ import (
 )
 
 // This file has the set of held views, and the methods that readers and the owner of the session call. Follow holds a view and
-// waits until it has a copy. Attach gives each held view a follower (follower.go), which creates and updates the copy. Methods
-// acquire Copies.mu through lock and unlock, and the unexported methods in this file expect the caller to hold it.
+// waits until it has a copy. Attach takes a session (a connection to a silo), and gives each held view a follower (follower.go): a
+// goroutine that creates and updates the copy. Methods acquire Copies.mu through lock and unlock, and the unexported methods in
+// this file expect the caller to hold it.
 
 var (
 	// ErrClosed is returned when a view is read after Close.
@@ -36,7 +37,7 @@ type Config struct {
 	Changed func(viewName string)
 	// Now is the clock for Keep. Default time.Now.
 	Now func() time.Time
-	// Keep is how long a copy stays visible after a silo has last confirmed it. Zero means forever.
+	// Keep is how long a copy stays visible after a silo has last confirmed that it is current. Zero means forever.
 	Keep time.Duration
 	// NotHeld is wrapped in the error of reading a view without a copy while there is no session. Default session.ErrOffline.
 	NotHeld error
@@ -87,11 +88,11 @@ type view struct {
 	kind  *wire.NodeKind
 	build wire.Build // zero if this node lacks a part of the graph
 
-	contents   *contents // nil if there is no copy
-	confirmed  time.Time // when a silo has last confirmed the copy
-	failure    error     // what readers get instead of the copy: a *wire.OperatorError, or a permanent error (isPermanent)
-	lastErr    error     // why the last attempt to follow the view failed
-	releaseErr error     // why the view is no longer held
+	contents    *contents // nil if there is no copy
+	confirmedAt time.Time // when a silo has last confirmed that the copy is current
+	failure     error     // what readers get instead of the copy: a *wire.OperatorError, or a permanent error (isPermanent)
+	lastErr     error     // why the last attempt to follow the view failed
+	releaseErr  error     // why the view is no longer held
 
 	follower *follower // nil while there is no session
 	stored   storeState
@@ -192,7 +193,7 @@ func (c *Copies) Follow(ctx context.Context, viewName string) (wire.Followed, er
 		return nil, c.queryPage(ctx, viewName, q)
 	}
 
-	viewName = wire.Following(ctx, viewName)
+	viewName = wire.Following(ctx, viewName) // ctx may select the rows of one key
 	c.lock()
 	defer c.unlock()
 
@@ -264,7 +265,7 @@ func (c *Copies) hold(viewName string) (*view, error) {
 
 // isVisible reports whether readers may see the copy of v.
 func (c *Copies) isVisible(v *view) bool {
-	return v.contents != nil && (c.config.Keep <= 0 || c.config.Now().Sub(v.confirmed) <= c.config.Keep)
+	return v.contents != nil && (c.config.Keep <= 0 || c.config.Now().Sub(v.confirmedAt) <= c.config.Keep)
 }
 
 // wait blocks until wakeReaders is called, and tries to get a session if there is none. It releases the lock while it waits.

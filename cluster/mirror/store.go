@@ -20,6 +20,9 @@ import (
 //	"w" name "/"                   when a silo has last confirmed the copy, in milliseconds since 1970
 //	"w" name "/" 16 hex digits     flags (1 byte), fingerprint, ingress and number of the frontier, a batch
 //
+// The fingerprint is a hash of the view's code. The frontier is the view's position in its source: the ingress identifies one start
+// of the source, and the number is its last update. A batch lists added and removed elements.
+//
 // Numbers have 8 bytes and are little-endian. Each value begins with the format (1 byte), and ends with its xxh3 hash, seeded
 // with the hash of its key. A snapshot consists of a record with flagFirst and the following records, up to the first one without
 // flagMore. Each further record is a change. A new snapshot is written after all existing records, and only then are the older
@@ -49,7 +52,7 @@ type storeState struct {
 	first, next   uint64 // the records have the numbers first to next-1
 	snapshot, log int    // the bytes of the snapshot, and of the changes after it
 	torn          bool   // the last records are an incomplete snapshot, so no change may follow them
-	confirmed     time.Time
+	confirmedAt   time.Time
 }
 
 func headerKey(viewName string) string { return keyPrefix + viewName + "/" }
@@ -72,7 +75,7 @@ func (v *view) codeHash() uint64 {
 	return cmp.Or(v.build.Code, v.build.Fingerprint, v.kind.Bound.Fingerprint())
 }
 
-// matchesFingerprint reports whether a record with this fingerprint (the value of view.code when it was saved) was written by the
+// matchesFingerprint reports whether a record with this fingerprint (the value of view.codeHash when it was saved) was written by the
 // view's build. Older generated code has no Code, so its records have the Fingerprint.
 func (v *view) matchesFingerprint(fingerprint uint64) bool {
 	return fingerprint == v.codeHash() || fingerprint != 0 && fingerprint == v.build.Fingerprint
@@ -101,13 +104,13 @@ func verifyChecksum(key string, value []byte) ([]byte, bool) {
 
 func (c *Copies) saveHeader(v *view) {
 	key := headerKey(v.name)
-	c.save(key, withChecksum(key, wire.Append64([]byte{format}, uint64(v.confirmed.UnixMilli()))))
-	v.stored.confirmed = v.confirmed
+	c.save(key, withChecksum(key, wire.Append64([]byte{format}, uint64(v.confirmedAt.UnixMilli()))))
+	v.stored.confirmedAt = v.confirmedAt
 }
 
 // saveConfirmed stores the time of the last confirmation, if the stored time differs too much from it.
 func (c *Copies) saveConfirmed(v *view) {
-	if v.confirmed.Sub(v.stored.confirmed).Abs() >= min(maxConfirmLag, cmp.Or(c.config.Keep/16, maxConfirmLag)) {
+	if v.confirmedAt.Sub(v.stored.confirmedAt).Abs() >= min(maxConfirmLag, cmp.Or(c.config.Keep/16, maxConfirmLag)) {
 		c.saveHeader(v)
 	}
 }
@@ -212,8 +215,8 @@ func (c *Copies) Load(key string, value []byte) error {
 	if l.view != nil && digits == "" {
 		l.held = true
 		if intact && len(body) == 8 {
-			l.view.confirmed = time.UnixMilli(int64(binary.LittleEndian.Uint64(body)))
-			l.view.stored.confirmed = l.view.confirmed
+			l.view.confirmedAt = time.UnixMilli(int64(binary.LittleEndian.Uint64(body)))
+			l.view.stored.confirmedAt = l.view.confirmedAt
 		}
 
 		return nil

@@ -229,8 +229,8 @@ type (
 	}
 	// Missed reports that this node lacks broadcasts that no node keeps any more. The Span identifies broadcasts that were
 	// announced, or that leave a gap in their sender's numbers. A broadcast may be reported twice, and may be one of the
-	// overlay's own adverts. A zero Span means that the node had no neighbour for about Config.Retain or longer, so it may have
-	// missed any broadcast.
+	// overlay's own adverts (the internal broadcasts by which the subscribers of a group find each other). A zero Span means that
+	// the node had no neighbour for about Config.Retain or longer, so it may have missed any broadcast.
 	//
 	// A node that kept neighbours during a long partition is told only of the gaps that it can see: it needs broadcasts of that
 	// sender from before and after the gap, and it forgets a silent sender after five times Retain. The event is raised Retain

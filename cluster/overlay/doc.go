@@ -90,7 +90,7 @@ package overlay
 // # Terms
 //
 //   - A peer is any other node, a neighbour is one with a link, and a contact is one that the application told the node to join.
-//   - A group is a Group of subscribers. The base group is Everybody.
+//   - A group is a Group of subscribers. All nodes are in the group Everybody.
 //   - Constants whose names end in Heartbeats count intervals of Config.Heartbeat.
 //   - A forced request asks for a link even if the other node already has all its links.
 //   - A passive peer is a node in HyParView's passive view: it is known, has no link, and can replace a lost neighbour.

@@ -7,8 +7,9 @@ import (
 )
 
 // This file has the groups that a node takes part in: Everybody, those that it subscribes to, and at a server those whose
-// broadcasts it relays for its clients. It creates and drops them, and implements the adverts by which the subscribers of a group
-// find each other. The methods of a group for links are in link.go, and those for broadcasts in plumtree.go and repair.go.
+// broadcasts it relays for its clients. It creates and drops them, and implements the adverts: small broadcasts to all nodes, by
+// which the subscribers of a group find each other. The methods of a group for links are in link.go, and those for broadcasts in
+// plumtree.go and repair.go.
 
 // group is a node's state for one group: its links to neighbours, and its part of each sender's broadcast tree over those links.
 type group struct {
@@ -18,18 +19,18 @@ type group struct {
 
 	membership             membership
 	links                  []*link          // sorted by id
-	pending                []pendingRequest // sorted by time
-	lost                   []lostPeer       // failed neighbours, which retryLost asks again
+	pendingRequests        []pendingRequest // sorted by time
+	lostPeers              []lostPeer       // failed neighbours, which retryLost asks again
 	retries                int              // counts the attempts, so that the lost neighbours are retried round-robin
 	retryIn, retryInterval int              // in heartbeats: the countdown to the next retry, and the current interval
 	lastLinked             time.Duration    // when a link was last known to work; 0: never
 
-	senderStates map[Sender]*senderState
-	log          log
-	waiting      []*senderState // the senders that have missing ranges
-	numMissing   int            // the number of missing ranges of all senders
-	graftAt      time.Duration  // when graftOverdue is due
-	announceAt   time.Duration  // when announceAll is due
+	senderStates       map[Sender]*senderState
+	log                log
+	sendersWithMissing []*senderState // the senders that have missing ranges
+	numMissing         int            // the number of missing ranges of all senders
+	graftAt            time.Duration  // when graftOverdue is due
+	announceAt         time.Duration  // when announceAll is due
 }
 
 func (m *Machine) group(id Group) *group {
@@ -137,8 +138,9 @@ const (
 	staleAdvertHeartbeats = 4 // older adverts are ignored: a new neighbour has replayed them from its log
 )
 
-// advertise makes the leader of each component of a group broadcast its address to all nodes. The payload of an advert is an
-// encoded KindForwardJoin message that names the leader, with Force set if the leader has no neighbours in the group.
+// advertise makes the leader (the node with the lowest id) of each connected component of a group broadcast its address to all
+// nodes. The payload of an advert is an encoded KindForwardJoin message that names the leader, with Force set if the leader has no
+// neighbours in the group.
 func (h *hyParView) advertise(alone bool) {
 	m := h.g.m
 	if h.leader != m.self.ID {
@@ -154,7 +156,7 @@ func (h *hyParView) advertise(alone bool) {
 
 	h.advertInterval = min(max(2, 2*h.advertInterval), maxAdvertHeartbeats)
 	h.advertIn = h.advertInterval
-	m.base.originate(KindAdvert, Encode(m.incarnation, Message{Kind: KindForwardJoin, Group: h.g.id, Peer: m.self, Force: alone}))
+	m.everybody.originate(KindAdvert, Encode(m.incarnation, Message{Kind: KindForwardJoin, Group: h.g.id, Peer: m.self, Force: alone}))
 }
 
 // onAdvert links two components of a group. Only a leader answers: it joins the advertiser if it is alone itself, admits an
@@ -167,7 +169,7 @@ func (m *Machine) onAdvert(payload []byte, age time.Duration) {
 
 	advert := &messages[0]
 	g := m.group(advert.Group)
-	if g == nil || g == m.base || advert.Peer.ID == 0 || advert.Peer.ID == m.self.ID {
+	if g == nil || g == m.everybody || advert.Peer.ID == 0 || advert.Peer.ID == m.self.ID {
 		return
 	}
 

@@ -27,7 +27,8 @@ const (
 	minJoinQuota           = 4
 )
 
-// hyParView keeps Config.Active links, and passive peers to replace them. It adds three things to the paper.
+// hyParView keeps Config.Active links, and passive peers to replace them. It adds three things to the paper (Leitão, Pereira and
+// Rodrigues, 2007).
 //
 // A node that lacks two links sends a forced request. If the other node already has all its links, it drops a neighbour, and
 // redirects that neighbour to the newcomer. So one link becomes two, the overlay stays connected, and nearly all nodes have all
@@ -69,7 +70,7 @@ func newHyParView(g *group) *hyParView {
 
 // freeLinks returns how many more links the node may have. Pending requests count as links, and links to clients do not.
 func (h *hyParView) freeLinks() int {
-	n := h.g.m.cfg.Active - len(h.g.pending)
+	n := h.g.m.cfg.Active - len(h.g.pendingRequests)
 	for _, l := range h.g.links {
 		if !l.client {
 			n--
@@ -82,7 +83,7 @@ func (h *hyParView) freeLinks() int {
 // missingLinks is freeLinks minus one for each pending forced request, because such a request may bring a second link.
 func (h *hyParView) missingLinks() int {
 	n := h.freeLinks()
-	for _, p := range h.g.pending {
+	for _, p := range h.g.pendingRequests {
 		if p.force {
 			n--
 		}
@@ -143,7 +144,7 @@ func (h *hyParView) unlinked(p Peer, reason Reason) {
 	if reason == Failed || reason == Left {
 		h.passive = without(h.passive, p.ID)
 		h.fastFillUntil = h.heartbeats + fillHeartbeats
-	} else if l := h.g.m.base.link(p.ID); l == nil || !l.client {
+	} else if l := h.g.m.everybody.link(p.ID); l == nil || !l.client {
 		h.addPassive(p)
 	}
 }
@@ -167,7 +168,7 @@ func (h *hyParView) heartbeat() Message {
 		}
 	}
 
-	if g == m.base {
+	if g == m.everybody {
 		h.askContacts(alone)
 	} else {
 		h.advertise(alone)

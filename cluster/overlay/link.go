@@ -21,7 +21,7 @@ type link struct {
 	up          bool
 	lastHeard   time.Duration // when the peer last showed that it has the link
 
-	logStart         uint64        // the end of this node's log when the link was created
+	logStart         uint64        // the end of this node's log of broadcasts when the link was created
 	announced, acked uint64        // the positions up to which this node's log was announced to the peer, and acknowledged by it
 	lastProgress     time.Duration // since when announced has been ahead of acked without progress
 	ackFrom, ackTo   uint64        // positions in the peer's log that are still to be acknowledged
@@ -94,23 +94,23 @@ func (g *group) send(to Peer, msg Message) {
 }
 
 func (g *group) hasRequested(id machine.NodeID) bool {
-	return slices.ContainsFunc(g.pending, func(p pendingRequest) bool { return p.ID == id })
+	return slices.ContainsFunc(g.pendingRequests, func(p pendingRequest) bool { return p.ID == id })
 }
 
 // clearRequest forgets the request to a node, and reports whether there was one.
 func (g *group) clearRequest(id machine.NodeID) bool {
-	n := len(g.pending)
-	g.pending = slices.DeleteFunc(g.pending, func(p pendingRequest) bool { return p.ID == id })
-	return len(g.pending) < n
+	n := len(g.pendingRequests)
+	g.pendingRequests = slices.DeleteFunc(g.pendingRequests, func(p pendingRequest) bool { return p.ID == id })
+	return len(g.pendingRequests) < n
 }
 
 // request asks a node for a link, unless a link exists or a request is pending. With force, the node grants the link even if it
 // already has all its links.
 func (g *group) request(p Peer, force bool) {
-	if p.ID == 0 || p.ID == g.m.self.ID || g.link(p.ID) != nil || g.hasRequested(p.ID) || len(g.links)+len(g.pending) >= MaxLinks {
+	if p.ID == 0 || p.ID == g.m.self.ID || g.link(p.ID) != nil || g.hasRequested(p.ID) || len(g.links)+len(g.pendingRequests) >= MaxLinks {
 		return
 	}
-	g.pending = append(g.pending, pendingRequest{p, force, g.m.now})
+	g.pendingRequests = append(g.pendingRequests, pendingRequest{p, force, g.m.now})
 	g.send(p, Message{Kind: KindRequest, Force: force, Client: g.m.cfg.Client})
 }
 
@@ -193,7 +193,7 @@ func (g *group) confirm(l *link) {
 }
 
 func (g *group) forgetLost(id machine.NodeID) {
-	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return p.ID == id })
+	g.lostPeers = slices.DeleteFunc(g.lostPeers, func(p lostPeer) bool { return p.ID == id })
 }
 
 // onDisconnect handles the end of a link, or the refusal of a request. Force means that the sender has left, so it is not
@@ -225,7 +225,7 @@ func (g *group) drop(l *link, reason Reason) {
 	if l.up {
 		g.m.emit(Down{g.id, l.Peer, reason})
 		if reason == Failed && !l.client { // clients reconnect by themselves
-			g.lost = append(g.lost[max(0, len(g.lost)+1-maxLost):], lostPeer{l.Peer, g.m.now})
+			g.lostPeers = append(g.lostPeers[max(0, len(g.lostPeers)+1-maxLost):], lostPeer{l.Peer, g.m.now})
 			g.retryInterval = 0
 			g.retryIn = 0
 		}
@@ -251,8 +251,8 @@ func (g *group) leave() {
 	}
 
 	g.links = nil
-	g.pending = nil
-	g.lost = nil
+	g.pendingRequests = nil
+	g.lostPeers = nil
 	g.membership = g.newMembership()
 }
 
@@ -267,14 +267,14 @@ func (g *group) onHeartbeatTimer() {
 		}
 	}
 
-	for len(g.pending) > 0 && m.now-g.pending[0].at >= m.cfg.Heartbeat {
-		p := g.pending[0].Peer
-		g.pending = g.pending[1:]
+	for len(g.pendingRequests) > 0 && m.now-g.pendingRequests[0].at >= m.cfg.Heartbeat {
+		p := g.pendingRequests[0].Peer
+		g.pendingRequests = g.pendingRequests[1:]
 		g.membership.unlinked(p, Failed)
 	}
 
-	if len(g.pending) == 0 {
-		g.pending = nil
+	if len(g.pendingRequests) == 0 {
+		g.pendingRequests = nil
 	}
 
 	heartbeat := g.membership.heartbeat()
@@ -289,9 +289,9 @@ func (g *group) onHeartbeatTimer() {
 
 // retryLost asks the lost neighbours for a link, one at a time, at growing intervals.
 func (g *group) retryLost() {
-	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return g.m.now-p.at > g.m.inHeartbeats(lostHeartbeats) })
+	g.lostPeers = slices.DeleteFunc(g.lostPeers, func(p lostPeer) bool { return g.m.now-p.at > g.m.inHeartbeats(lostHeartbeats) })
 	g.retryIn--
-	if g.retryIn > 0 || len(g.lost) == 0 {
+	if g.retryIn > 0 || len(g.lostPeers) == 0 {
 		return
 	}
 
@@ -302,5 +302,5 @@ func (g *group) retryLost() {
 	}
 
 	g.retries++
-	g.request(g.lost[g.retries%len(g.lost)].Peer, true)
+	g.request(g.lostPeers[g.retries%len(g.lostPeers)].Peer, true)
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // This file has two data structures for broadcasting. The log keeps a group's recent payloads: repair.go announces its entries to
-// each neighbour, and plumtree.go answers grafts from it. A numberSet records which broadcasts of a sender have arrived, so that
-// none is delivered twice.
+// each neighbour, and plumtree.go answers grafts (requests for missing payloads) from it. A numberSet records which broadcasts of a
+// sender have arrived, so that none is delivered twice.
 
 // log keeps the broadcasts of a group in the order of their arrival, for neighbours that lack them. Positions count from the
 // first broadcast that ever arrived.

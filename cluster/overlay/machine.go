@@ -25,8 +25,8 @@ type Machine struct {
 	incarnation machine.Incarnation
 	rand        *rand.Rand
 
-	base        *group           // the group Everybody
-	groups      []*group         // base first
+	everybody   *group           // the group Everybody
+	groups      []*group         // everybody first
 	lastNumbers map[Group]uint64 // the number of this node's last broadcast in each group; kept after unsubscribing
 	leftGroups  leftGroups
 	contacts    []Peer
@@ -68,8 +68,8 @@ func New(self Peer, incarnation machine.Incarnation, cfg Config, random *rand.Ra
 	}
 
 	m := &Machine{cfg: cfg.WithDefaults(), self: self, incarnation: incarnation, rand: random, wake: never}
-	m.base = m.addGroup(Everybody)
-	m.base.subscribed = true
+	m.everybody = m.addGroup(Everybody)
+	m.everybody.subscribed = true
 
 	if cfg.Monitor != nil {
 		m.monitor = newMonitor(m, *cfg.Monitor)
@@ -127,7 +127,7 @@ func (m *Machine) handleInput(in Input) error {
 	case Subscribe:
 		return m.subscribe(in.Group)
 	case Unsubscribe:
-		if g := m.group(in.Group); g != nil && g != m.base {
+		if g := m.group(in.Group); g != nil && g != m.everybody {
 			g.subscribed = false
 			m.dropIfUnused(g)
 		}
@@ -165,7 +165,7 @@ func (m *Machine) join(contact Peer) error {
 
 	m.left = false
 	if contact.ID != m.self.ID {
-		m.base.membership.join(contact)
+		m.everybody.membership.join(contact)
 	}
 
 	return nil
@@ -191,7 +191,7 @@ func (m *Machine) leave() {
 
 func (m *Machine) sendDirect(in Send) error {
 	to := in.To
-	switch l := m.base.link(to.ID); {
+	switch l := m.everybody.link(to.ID); {
 	case m.left:
 		return ErrLeft
 	case !to.valid():
@@ -337,7 +337,7 @@ func (m *Machine) handle(from Peer, incarnation machine.Incarnation, msg *Messag
 	case KindRepair:
 		// Only a monitor that this node reports to may order a link.
 		if index(m.monitors, from.ID) >= 0 {
-			m.base.request(msg.Peer, true)
+			m.everybody.request(msg.Peer, true)
 		}
 	default:
 		g.membership.handle(from, msg)
@@ -429,7 +429,7 @@ func (m *Machine) Self() Peer { return m.self }
 // Members is [Overlay.Members].
 func (m *Machine) Members() []Peer {
 	members := append(m.Neighbours(Everybody), m.self)
-	if h, ok := m.base.membership.(*hyParView); ok {
+	if h, ok := m.everybody.membership.(*hyParView); ok {
 		members = append(members, h.passive...)
 	}
 

@@ -76,12 +76,12 @@ func (s viaServer) admits(from Peer, _ *Message) bool {
 	return s.g.hasRequested(from.ID) || len(s.g.links) == 0
 }
 
-func (s viaServer) linked(l *link) { s.g.lost = nil }
+func (s viaServer) linked(l *link) { s.g.lostPeers = nil }
 
 func (s viaServer) heartbeat() Message {
-	if g := s.g; len(g.links)+len(g.pending) == 0 {
-		g.lost = nil
-		for _, p := range g.m.sample(g.m.base.peers(0), 1) {
+	if g := s.g; len(g.links)+len(g.pendingRequests) == 0 {
+		g.lostPeers = nil
+		for _, p := range g.m.sample(g.m.everybody.peers(0), 1) {
 			g.request(p, true)
 		}
 	}

@@ -9,7 +9,8 @@ import (
 // Kind is the type of a message. The numbers are part of the protocol.
 type Kind uint8
 
-// The kinds of messages.
+// The kinds of messages. The leader is the lowest node id that the sender knows, and identifies its connected component. An eager
+// link carries the payloads of broadcasts, and a lazy link only announces them (Plumtree).
 const (
 	KindRequest     Kind = iota + 1 // asks for a link; with Force, even from a node that has all its links
 	KindAccept                      // grants the link

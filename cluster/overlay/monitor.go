@@ -55,7 +55,7 @@ func (m *Machine) report() {
 	}
 
 	msg := Message{Kind: KindReport, Client: m.cfg.Client}
-	for _, l := range m.base.links {
+	for _, l := range m.everybody.links {
 		msg.Peers = append(msg.Peers, Peer{ID: l.ID})
 	}
 
@@ -200,7 +200,7 @@ func (o *monitor) choose(component []Report) Report {
 
 func (o *monitor) orderLink(node, to Peer) {
 	if node.ID == o.m.self.ID {
-		o.m.base.request(to, true)
+		o.m.everybody.request(to, true)
 	} else {
 		o.m.send(node, Message{Kind: KindRepair, Peer: to})
 	}

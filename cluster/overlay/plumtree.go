@@ -9,25 +9,27 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file is the fast path of a broadcast: pushing it down its sender's tree. A node's own broadcasts (originate) and
-// those of others (onGossip) both go to disseminate. A neighbour that pushes a payload without being the parent is pruned.
-// A neighbour that sends a graft becomes a child. repair.go announces broadcasts to all neighbours, and decides when to graft.
+// This file is the fast path of a broadcast: pushing it down its sender's tree, as in Plumtree (Leitão, Pereira and Rodrigues,
+// 2007). Eager links carry payloads, and lazy links only announce them. Grafting makes a link eager, and pruning makes it lazy. A
+// node's own broadcasts (originate) and those of others (onGossip) both go to disseminate. A neighbour that pushes a payload
+// without being the parent is pruned. A neighbour that sends a graft becomes a child. repair.go announces broadcasts to all
+// neighbours, and decides when to graft.
 
 // senderState is a node's state for one sender in one group: the node's position in the sender's tree, and which broadcasts have
 // arrived.
 type senderState struct {
 	Sender
-	parent         machine.NodeID   // the neighbour that pushes to this node
-	children       []machine.NodeID // the neighbours that this node pushes to, sorted
-	seen           numberSet
-	missing        []missingRange
-	checked        uint64        // gaps below this number have been reported
-	logEnd         uint64        // the position in the log after the sender's last entry
-	lastUsed       time.Duration // when this state was last used
-	immediateUntil time.Duration // until when broadcasts are announced immediately on lazy links
-	hops           uint16        // the hop count of the broadcast with the highest number
-	immediateLeft  uint8         // how many more broadcasts may be announced immediately before immediateUntil
-	waiting        bool          // whether this state is in group.waiting
+	parent               machine.NodeID   // the neighbour that pushes to this node
+	children             []machine.NodeID // the neighbours that this node pushes to, sorted
+	seen                 numberSet
+	missing              []missingRange
+	checked              uint64        // gaps below this number have been reported
+	logEnd               uint64        // the position in the log after the sender's last entry
+	lastUsed             time.Duration // when this state was last used
+	immediateUntil       time.Duration // until when broadcasts are announced immediately on lazy links
+	hops                 uint16        // the hop count of the broadcast with the highest number
+	immediateLeft        uint8         // how many more broadcasts may be announced immediately before immediateUntil
+	inSendersWithMissing bool          // whether this state is in group.sendersWithMissing
 }
 
 const (
@@ -218,7 +220,7 @@ func (g *group) disseminate(e entry) {
 
 	// In a full mesh the sender reaches all nodes directly. The other nodes only repair losses, by announcing with their
 	// heartbeats.
-	if g == m.base && m.cfg.Membership == FullMesh && e.hops > 0 {
+	if g == m.everybody && m.cfg.Membership == FullMesh && e.hops > 0 {
 		return
 	}
 

@@ -13,7 +13,8 @@ import (
 // neighbour acknowledges their positions. Unacknowledged entries are announced again, and a new neighbour gets announcements of
 // the whole log. So a lost broadcast is noticed without a later one, and a node that was cut off catches up with its next
 // neighbour. An announced broadcast that has not arrived is recorded in a missingRange. If no push brings it within Config.Graft,
-// a tick requests it from a neighbour (graftOverdue).
+// a tick requests it from a neighbour (graftOverdue). As in Plumtree, such a request is called a graft, and makes that neighbour
+// the parent in the sender's tree.
 
 const (
 	reannounceHeartbeats = 2 // long enough for an acknowledgement, which travels with a heartbeat
@@ -207,8 +208,9 @@ func (g *group) noteAnnounced(l *link, span Span, immediate bool) bool {
 	return true
 }
 
-// shortenPath is the paper's tree optimisation: a lazy link that offers a shorter path becomes the eager link. Only the latest
-// broadcast can show this, because s.hops belongs to that broadcast. The graft fetches nothing.
+// shortenPath is Plumtree's tree optimisation: a lazy link (one that only announces) that offers a shorter path becomes the eager
+// link, which carries the payloads. Only the latest broadcast can show this, because s.hops belongs to that broadcast. The graft
+// fetches nothing.
 func (g *group) shortenPath(s *senderState, candidate route) {
 	if candidate.number != s.latest() || candidate.hops+1 >= int(s.hops) || candidate.neighbour == s.parent {
 		return
@@ -226,8 +228,8 @@ func (s *senderState) missingFrom(n uint64) int {
 }
 
 func (g *group) addMissing(s *senderState, i int, w missingRange) {
-	if !s.waiting {
-		s.waiting, g.waiting = true, append(g.waiting, s)
+	if !s.inSendersWithMissing {
+		s.inSendersWithMissing, g.sendersWithMissing = true, append(g.sendersWithMissing, s)
 	}
 	s.missing = slices.Insert(s.missing, i, w)
 	g.numMissing++
@@ -278,7 +280,7 @@ func (g *group) requestMissing(s *senderState, w *missingRange, l *link) {
 func (g *group) graftOverdue() {
 	m := g.m
 	g.graftAt = never
-	g.waiting = slices.DeleteFunc(g.waiting, func(s *senderState) bool {
+	g.sendersWithMissing = slices.DeleteFunc(g.sendersWithMissing, func(s *senderState) bool {
 		s.missing = slices.DeleteFunc(s.missing, func(w missingRange) bool {
 			if m.now-w.since <= m.cfg.Retain {
 				return false
@@ -304,13 +306,13 @@ func (g *group) graftOverdue() {
 
 		if len(s.missing) == 0 {
 			s.missing = nil
-			s.waiting = false
+			s.inSendersWithMissing = false
 		}
 
-		return !s.waiting
+		return !s.inSendersWithMissing
 	})
-	if len(g.waiting) == 0 {
-		g.waiting = nil
+	if len(g.sendersWithMissing) == 0 {
+		g.sendersWithMissing = nil
 	}
 }
 

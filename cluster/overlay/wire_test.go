@@ -156,15 +156,15 @@ func TestANeighbourCannotFillMemory(t *testing.T) {
 		receive(2, Message{Kind: KindHint, Span: Span{Sender{5, machine.Incarnation(i)}, 1, 1, 0}})
 	}
 
-	require.Equal(t, maxMissingRanges, m.base.numMissing)
-	require.Len(t, m.base.senderStates, maxSenders)
-	require.Len(t, m.base.senderStates[Sender{4, 1}].seen, maxRanges)
+	require.Equal(t, maxMissingRanges, m.everybody.numMissing)
+	require.Len(t, m.everybody.senderStates, maxSenders)
+	require.Len(t, m.everybody.senderStates[Sender{4, 1}].seen, maxRanges)
 
 	for i := range machine.NodeID(MaxLinks + 10) {
 		receive(i+2, Message{Kind: KindRequest, Client: true})
 	}
 
-	require.Len(t, m.base.links, MaxLinks)
+	require.Len(t, m.everybody.links, MaxLinks)
 	for g := range Group(MaxGroups + 10) {
 		receive(2, Message{Kind: KindRequest, Client: true, Group: g + 1})
 	}

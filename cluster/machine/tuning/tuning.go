@@ -6,7 +6,10 @@ import "time"
 const Variable = "MARTINELLI_TUNINGS"
 
 // Values are the tuning parameters. Each field's comment explains what the parameter gains, and then why any value is safe. A
-// save is a write of a grain's state outside any transaction. The age of a transaction is its priority in conflicts.
+// save is a write of a grain's state outside any transaction. The age of a transaction is its priority in conflicts. An attempt is
+// one execution of a transaction, a decision is its commit record, and a plan lists the grains that it will call. A prepare
+// reserves states in one ledger during a two-phase commit. To wound an attempt is to abort it in favour of an older one, and to
+// join a delta is to merge it.
 //
 // The struct tag "try" lists the extremes that tests use. A bool, or a field whose first extreme is 0, controls an optimization:
 // its zero value turns it off. The others are timeouts and limits.

@@ -31,8 +31,8 @@ func (t Type) Carries() bool { return t == Compare || t == Piece || t == Since |
 type State struct {
 	// Version numbers the changes of the silo's copy. It means nothing outside one subscription.
 	Version  uint64
-	Whole    Whole
-	Frontier wire.Frontier
+	Whole    Whole         // a hash of all elements
+	Frontier wire.Frontier // which updates of its source the copy contains
 }
 
 // Message is a request, an answer or a notification. Fields that a message does not need are zero.
@@ -55,7 +55,8 @@ type Message struct {
 	// Batch is a change or a chunk of a snapshot, with weights of ±1. In a Page request, it is the Query's From.
 	Batch []byte   `pb:"13"`
 	Drop  []uint64 `pb:"14,put=appendNames,add=decodeNames,type=fixed64"` // packed
-	// Cells are encoded in one field, with 8 bytes of ids and 4 bytes of checksums per cell.
+	// Cells are entries of the invertible Bloom lookup table (table.go). They are encoded in one field, with 8 bytes of ids and 4
+	// bytes of checksums per cell.
 	Cells   []Cell   `pb:"15,put=appendCells,add=decodeCells,type=bytes"`
 	Entries [][]byte `pb:"16,counted,limit=maxEntries"` // the entries of a page
 	// Want is the total number of cells. In a Page request it is the page size, and in the answer the total number of entries.
@@ -65,7 +66,7 @@ type Message struct {
 
 	More    bool                `pb:"17"` // in a Page request, the Query's After
 	Reset   bool                `pb:"18"` // the dataflow operator has restarted
-	Behind  bool                `pb:"19"`
+	Behind  bool                `pb:"19"` // the silo cannot continue from the subscriber's copy
 	Denied  string              `pb:"20"` // why the subscriber may not follow the view any more
 	Failure *wire.OperatorError `pb:"21,once,put=.Append,get=wire.DecodeOperatorError,type=wire.OperatorError"`
 }

@@ -40,8 +40,8 @@ func (p Plain[L]) Append(b []byte, deltas []L) ([]byte, int) {
 func (p Plain[L]) Decode(b []byte) (L, error) { return p.Codec.Decode(b) }
 
 // NewCounterCoder returns a Coder for grow-only counters. Both ends keep the replica ids that have crossed the link, at 8 bytes
-// each. After that a row takes one byte if replicas count at the same rate, and up to three if their counts are within 8,000
-// of each other.
+// each. After that a row (one replica's count) takes one byte if replicas count at the same rate, and up to three if their counts
+// are within 8,000 of each other.
 func NewCounterCoder() Coder[*crdt.GCounter] { return &counterCoder{} }
 
 type counterCoder struct{ packer spanning.Packer }

@@ -13,9 +13,10 @@ import (
 // This file decides which batches cross which link. A spanning.Net owns the links and the tree. It delivers records once and
 // in order, and calls ask and serve for each link at each tick. The two directions of a link are independent.
 //
-// The receiver sends recordWant with its digest. The sender answers with recordFirst, which has what the digest lacks and begins
-// a new coder. Each later tick sends the novelties as a recordBatch. recordStop ends the batches, and the sender confirms with
-// recordEnd: the receiver keeps its decoder until then, for the batches that are in flight.
+// The receiver sends recordWant with its digest (a summary of its state). The sender answers with recordFirst, which has what the
+// digest lacks and begins a new coder. Each later tick sends the novelties (the parts of deltas that were new to this node) as a
+// recordBatch. recordStop ends the batches, and the sender confirms with recordEnd: the receiver keeps its decoder until then, for
+// the batches that are in flight.
 //
 // Novelties are dropped after each tick. A neighbour that was not receiving batches then gets those changes with the next
 // recordFirst. If a link fails, both ends forget its Link.State, and so begin again with digests.
@@ -229,7 +230,8 @@ func (m *Machine[L]) apply(l *link[L], kind byte, body []byte) (err error) {
 	return err
 }
 
-// ask tells the peer whether this node wants batches over the link, if that has changed.
+// ask tells the peer whether this node wants batches over the link, if that has changed. In the mode Tree it wants them if the link
+// is in the tree, or if its ends report different roots (Apart).
 func (m *Machine[L]) ask(l *link[L]) error {
 	want := m.cfg.Mode == Flood || m.cfg.Mode == Tree && (m.net.InTree(l) || m.net.Apart(l))
 	if want == l.State.asked {

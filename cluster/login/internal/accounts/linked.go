@@ -12,8 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has what the grains do in linked regions, where a logins.Directory chooses the principals. Release 0.4 lacks
-// these methods, so they are called only when all silos of the region have the directory.
+// This file has what the grains do in linked regions, where the directory (logins.Directory, global data that all regions share)
+// chooses the principals. To adopt a principal is to store the one that the directory offers. Release 0.4 lacks these methods, so
+// they are called only when all silos of the region have the directory.
 
 // Offer is the principal that the directory proposes for a person, with what it knows of the person's erasures.
 type Offer struct {

@@ -10,9 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// After an erasure of which the other regions could not be notified, the directory may still offer the erased principal. The region
-// therefore refuses offers for that person. Once the administrator has repeated the erasure, the region must accept offers again.
-// Otherwise the person would get a random principal here, and the offered one in the other regions.
+// The directory (logins.Directory) is the global data that gives a person the same principal in all linked regions. The principal
+// that it proposes is an offer. After an unshared erasure, of which the other regions could not be notified, the directory may
+// still offer the erased principal. The region therefore refuses offers for that person. Once the administrator has repeated the
+// erasure, the region must accept offers again. Otherwise the person would get a random principal here, and the offered one in the
+// other regions.
 
 // UnsharedErasures lists the principals of a person that this region has erased without the directory. Times are in seconds since 1970.
 type UnsharedErasures struct {

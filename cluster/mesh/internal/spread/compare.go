@@ -12,10 +12,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file fetches the data that a node lacks when the scope of a link has grown. The node sends sums of hashes (compare). The
-// neighbour answers with the hashes of the variables in the buckets that differ (sendHashes). The node sends digests of the
-// variables that differ (sendDigests). The neighbour queues these as pending answers, and turns them into deltas when the link
-// has capacity (sendPending). Machine.handleRecord calls sendHashes and sendDigests as the records arrive.
+// This file fetches the data that a node lacks when the scope of a link (the set of variables that it carries) has grown. The node
+// divides its variables into hash buckets, and sends the sum of the hashes in each (compare). The neighbour answers with the hashes
+// of the variables in the buckets that differ (sendHashes). The node sends digests of the variables that differ (sendDigests):
+// summaries from which the neighbour can compute what the node lacks. The neighbour queues these as pending answers, and turns them
+// into deltas when the link has capacity (sendPending). Machine.handleRecord calls sendHashes and sendDigests as the records
+// arrive.
 
 const (
 	variablesPerBucket = 8
@@ -24,7 +26,8 @@ const (
 )
 
 // pendingAnswer is an answer that is computed only when its link has capacity. It is either the part of a variable that a digest
-// lacks, or an echo of a barrier, which must not overtake the answers before it.
+// lacks, or an echo (the marker that checks whether a node has caught up: see route.go), which must not overtake the answers before
+// it.
 type pendingAnswer struct {
 	id     wire.ID
 	digest []byte

@@ -10,10 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file makes sure that no write is lost when a node stops holding or forwarding a variable. The node keeps the state in
-// Machine.undelivered. At each tick, sendParts sends the parts that are due towards a node that wants the variable. That node
-// joins the part (handlePart), and its host stores it and calls Confirm. The receipt returns along the part's path
-// (handleReceipt). The first part is empty, and only asks for a hash. If the hashes differ, the state follows chunk by chunk.
+// This file makes sure that no write is lost when a node stops holding or forwarding a variable. A node holds the variables that it
+// wants for itself (its interest), and forwards those that nodes on both sides of it want. When that ends, it delivers the
+// variable: it keeps the state in Machine.undelivered, and transfers it in messages called parts. At each tick, sendParts sends the
+// parts that are due towards a node that wants the variable. That node joins the part (handlePart), and its host (mesh.Node) stores
+// it and calls Confirm. The receipt returns along the part's path (handleReceipt). The first part is empty, and only asks for a
+// hash. If the hashes differ, the state follows chunk by chunk.
 
 const (
 	// A part without a receipt is resent with exponential backoff, between these numbers of ticks.
@@ -50,12 +52,12 @@ func (m *Machine) Deliver(id wire.ID, state wire.Object) {
 }
 
 // handOver begins to deliver a forwarded variable, because its writers may have left. It reports whether the variable may be
-// dropped. A variable that has not grown outside the interest since its last handover (see variable.relayed) needs no delivery.
+// dropped. A variable that has not grown outside the interest since its last handover (see variable.needsHandover) needs no delivery.
 //
 // An earlier delivery of the variable is replaced, so its state is joined into this one first. If that fails, the variable is
 // kept.
 func (m *Machine) handOver(v *variable) bool {
-	if !v.relayed || m.cfg.noHandover.On() {
+	if !v.needsHandover || m.cfg.noHandover.On() {
 		return true
 	}
 
@@ -65,7 +67,7 @@ func (m *Machine) handOver(v *variable) bool {
 	}
 
 	m.Deliver(v.id, v.state)
-	v.relayed = false
+	v.needsHandover = false
 
 	switch p := m.undelivered[v.id]; {
 	case earlier == nil:
@@ -90,6 +92,7 @@ func joinInto(state, other wire.Object) error {
 	})
 }
 
+// persist asks the host to store a forwarded variable that has no receipt yet.
 func (m *Machine) persist(p *outgoing) {
 	p.persistAt, m.out.Stranded = 0, append(m.out.Stranded, Stranded{p.id, p.state})
 }
@@ -103,15 +106,15 @@ func (m *Machine) HandOver() {
 	}
 }
 
-// Leave is for a node that is about to lose its state. It delivers the variables that the node is responsible for. The node
-// accepts no more deliveries from other nodes, because two leaving nodes could otherwise confirm each other's deliveries. The
-// host must not write or set the interest afterwards.
+// Leave is for a node that is about to lose its state. It delivers the variables that the node has written, or has accepted a
+// delivery of. The node accepts no more deliveries from other nodes, because two leaving nodes could otherwise confirm each other's
+// deliveries. The host must not write or set the interest afterwards.
 func (m *Machine) Leave() {
 	m.leaving = true
 	m.routesStale = true
 
 	for _, v := range m.inScope(m.interest) {
-		if v.responsible {
+		if v.deliverOnLeave {
 			m.Deliver(v.id, v.state)
 		}
 	}
@@ -173,7 +176,7 @@ func (m *Machine) updateDeliveries(dropped Scope) (err error) {
 			err = errors.Join(err, m.Adopt(p.id, p.state))
 		}
 
-		m.findOrNew(p.id).responsible = true
+		m.findOrNew(p.id).deliverOnLeave = true
 	}
 
 	for _, v := range m.inScope(dropped) {
@@ -199,7 +202,7 @@ func (m *Machine) pendingDeliveries() []*outgoing {
 // linksWanting returns the links on whose other side a variable is wanted, except the links to the nodes in path.
 func (m *Machine) linksWanting(id wire.ID, path []uint64) (links []*link) {
 	for _, l := range m.net.Links() {
-		if l.State.peerInterest.Has(id) && l.State.common.Has(id) && !slices.Contains(path, uint64(l.Peer)) {
+		if l.State.peerInterest.Has(id) && l.State.compatibleKinds.Has(id) && !slices.Contains(path, uint64(l.Peer)) {
 			links = append(links, l)
 		}
 	}
@@ -254,7 +257,7 @@ func (m *Machine) handleDelivery(l *link, kind byte, body []byte) error {
 	case err != nil:
 		return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
 	// Dropped: one of the two builds cannot read the kind.
-	case !l.State.common.Has(d.ID):
+	case !l.State.compatibleKinds.Has(d.ID):
 	case kind == recordPart && m.interest.Has(d.ID) && !m.leaving:
 		m.handlePart(l, d)
 	case kind == recordPart: // for another node
@@ -273,13 +276,13 @@ func (m *Machine) handleDelivery(l *link, kind byte, body []byte) error {
 func (m *Machine) handlePart(l *link, d delivery) {
 	v := m.findOrNew(d.ID)
 
-	// The intermediate nodes have not joined the chunk, so its novelty must be sent over the incoming link too.
+	// The intermediate nodes have not joined the chunk, so its new part must be sent over the incoming link too.
 	if err := catchPanic(func() error { return m.join(v, d.Piece, 0) }); err != nil {
 		l.State.warnUnreadable(d.ID, err)
 		return
 	}
 
-	v.responsible = true
+	v.deliverOnLeave = true
 	d.Piece, d.Hash = nil, v.state.Hash()
 	m.out.Receipts = append(m.out.Receipts, Receipt{d})
 }
@@ -289,7 +292,7 @@ func (m *Machine) Confirm(r Receipt) {
 	d := r.answer
 	last := len(r.answer.Path) - 1
 	for _, l := range m.net.Links() {
-		if last >= 0 && uint64(l.Peer) == d.Path[last] && l.State.agreed {
+		if last >= 0 && uint64(l.Peer) == d.Path[last] && l.State.handshakeDone {
 			d.Path = d.Path[:last]
 			l.Write(recordReceipt, d.append(nil), 0)
 			return

@@ -52,7 +52,8 @@
 // peer restarts, the link is reset: both ends forget its State, and all records that were in flight. The State is a neighbour
 // (machine.go), which is filled in by these steps:
 //
-//  1. agreed: the ends have compared their builds. common holds the kinds that both can read, and nothing else crosses the link.
+//  1. handshakeDone: the ends have compared their builds. compatibleKinds holds the kinds that both can read, and nothing else
+//     crosses the link.
 //  2. used: this node wants changes to cross the link, and sentInterest is the interest that it has announced for its side.
 //     usedByPeer and peerInterest are the same for the peer.
 //  3. scope is the intersection of sentInterest and peerInterest. Only deltas in the scope are sent and accepted.

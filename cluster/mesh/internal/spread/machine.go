@@ -19,6 +19,10 @@ import (
 // which calls handleRecord for each record, and serve for each link at a tick. The ends of a new link first exchange hashes of
 // their builds, to agree on the kinds that may cross it. Each tick then sends the novelties (variables.go), the interests and
 // barriers (route.go), and the deliveries (deliver.go).
+//
+// A node's interest is the set of variables that it wants, and a novelty is the new part of a delta. A node holds a kind completely
+// if it holds all its keys. When it stops holding or forwarding a variable, it delivers the variable to a node that wants it. A
+// barrier is a request to catch up with the neighbours, and an echo is the record that is sent back and forth for it.
 
 // Kind is a variable or a family that the node's build has.
 type Kind struct {
@@ -85,21 +89,21 @@ type link = spanning.Link[neighbour]
 
 // neighbour is the state of a link.
 type neighbour struct {
-	sentBuild, agreed bool             // whether this node has sent the hash of its build; whether common is known
-	common            Scope            // the kinds that both builds read in the same way
-	warnings          map[string]error // by kind
+	sentBuild, handshakeDone bool             // whether this node has sent the hash of its build; whether compatibleKinds is known
+	compatibleKinds          Scope            // the kinds that both builds read in the same way
+	warnings                 map[string]error // by kind
 
 	sentKindCount, kindCount int    // how many kinds are held completely: this node's announced number, and the peer's
-	sentLoad, load           uint64 // the load that this node has announced, and the peer's load
+	sentLoad, load           uint64 // the load that this node has announced, and the peer's load: see balance
 
 	splitTicks                 int   // for how many ticks the two ends have reported different roots
 	used, usedByPeer           bool  // whether the link is in this node's tree; whether it is in the peer's tree
 	sentInterest, peerInterest Scope // what this side of the link wants; what the peer's side wants
 	scope                      Scope // what both want
 
-	pending           []pendingAnswer
-	packer, unpacker  spanning.Packer
-	echoed, confirmed uint64 // the last barrier whose echo was queued on the link; the last whose echo has ended
+	pending                         []pendingAnswer
+	packer, unpacker                spanning.Packer
+	echoedBarrier, confirmedBarrier uint64 // the last barrier whose echo was queued on the link; the last whose echo has ended
 }
 
 // Machine is one node. After each call, the host takes its [Effects]. It is not safe for concurrent use.
@@ -123,7 +127,7 @@ type Machine struct {
 	undelivered map[wire.ID]*outgoing
 	outbox      []*outgoing // the same deliveries, oldest first, and some that have ended
 
-	barrier, passed uint64 // the last barrier that was requested; the last barrier that was passed
+	barrier, passedBarrier uint64 // the last barrier that was requested; the last barrier that was passed
 }
 
 // New returns a machine without neighbours, variables or interest.
@@ -134,9 +138,11 @@ func New(cfg Config) *Machine {
 		m.variables[name] = map[string]*variable{}
 	}
 
-	kinds := m.describe()
+	kinds := m.kindsMessage()
 	m.buildHash = xxh3.Hash(kinds.append(nil))
 
+	// Toll gives the extra hops that count for a path through this node. Take receives each record, and Serve writes the records
+	// that are due at a tick.
 	m.net = spanning.Net[neighbour]{
 		Incarnation: cfg.Incarnation, Toll: m.pathPenalty, Take: m.handleRecord, Serve: m.serve, Ended: m.linkEnded,
 		Send: func(to machine.NodeID, frame []byte, entries int) {
@@ -176,7 +182,7 @@ func (m *Machine) Tick() {
 	m.ticks++
 	for _, l := range m.net.Links() {
 		l.State.splitTicks++
-		if !m.net.Apart(l) {
+		if !m.net.Apart(l) { // both ends report the same root
 			l.State.splitTicks = 0
 		}
 	}
@@ -213,7 +219,7 @@ func (m *Machine) push(l *link) {
 // sendHandshake sends a neighbour the number of kinds that this node holds completely whenever that changes, and the hash of its
 // build once.
 func (m *Machine) sendHandshake(l *link) {
-	if l.State.sentKindCount != m.kindCount { // sent first, so that the peer knows the number by the time it has agreed
+	if l.State.sentKindCount != m.kindCount { // sent first, so that the peer knows the number when the handshake ends
 		l.State.sentKindCount = m.kindCount
 		write(l, recordKindCount, message{Number: uint64(m.kindCount)})
 	}
@@ -260,17 +266,17 @@ func (m *Machine) handleRecord(l *link, kind byte, body []byte) error {
 	switch kind {
 	case recordBuild:
 		if msg.Number == m.buildHash {
-			l.State.agreed = true
-			l.State.common = m.allKinds
+			l.State.handshakeDone = true
+			l.State.compatibleKinds = m.allKinds
 		} else {
-			write(l, recordKinds, m.describe())
+			write(l, recordKinds, m.kindsMessage())
 		}
 	case recordKindCount:
 		l.State.kindCount = int(min(msg.Number, maxKindCount))
 	case recordLoad:
 		l.State.load = msg.Number
 	case recordKinds:
-		m.agree(l, msg.Items)
+		m.findCompatibleKinds(l, msg.Items)
 	case recordInterest, recordUnused:
 		l.State.usedByPeer, l.State.peerInterest, m.routesStale = kind == recordInterest, Union(msg.Regions), true
 		m.rescope(l)
@@ -291,16 +297,16 @@ func (m *Machine) handleRecord(l *link, kind byte, body []byte) error {
 	return nil
 }
 
-func (m *Machine) describe() (kinds message) {
+func (m *Machine) kindsMessage() (kinds message) {
 	for _, r := range m.allKinds {
 		kinds.Items = append(kinds.Items, item{ID: wire.NewID(r.Kind, ""), Data: m.cfg.Kinds[r.Kind].Schema})
 	}
 	return kinds
 }
 
-// agree finds the kinds that this node can exchange with a neighbour of another build.
-func (m *Machine) agree(l *link, peerKinds []item) {
-	var common []Region
+// findCompatibleKinds finds the kinds that this node can exchange with a neighbour of another build.
+func (m *Machine) findCompatibleKinds(l *link, peerKinds []item) {
+	var compatibleKinds []Region
 	for _, i := range peerKinds {
 		kind := i.ID.Kind()
 		if m.variables[kind] == nil {
@@ -309,11 +315,11 @@ func (m *Machine) agree(l *link, peerKinds []item) {
 		} else if err := m.cfg.Fits(kind, i.Data); err != nil {
 			l.State.setWarning(kind, fmt.Errorf("variable %s is not exchanged with a neighbour of another build: %w", kind, err))
 		} else {
-			common = append(common, Region{Kind: kind})
+			compatibleKinds = append(compatibleKinds, Region{Kind: kind})
 		}
 	}
 
-	l.State.agreed, l.State.common = true, Union(common)
+	l.State.handshakeDone, l.State.compatibleKinds = true, Union(compatibleKinds)
 }
 
 func (n *neighbour) setWarning(kind string, err error) {

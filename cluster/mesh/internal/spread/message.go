@@ -5,14 +5,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the records that two neighbours exchange over a link. The pb tags and directives generate format_gen.go.
+// This file has the records that two neighbours exchange over a link. The pb tags and directives generate format_gen.go. compare.go
+// explains the sums, hashes and digests, route.go the barriers and their echoes, and deliver.go the deliveries, which transfer a
+// variable to a node that wants it.
 
 // The kinds of records. The body of each is a message, or a delivery. A node skips kinds that it does not know.
 const (
 	recordBuild     = spanning.RecordPosition + 1 + iota // Number: a hash of the sender's kinds and schemas
 	recordKinds                                          // Items: each kind with its schema, if the hashes differ
-	recordKindCount                                      // Number: how many kinds the sender holds completely
-	recordInterest                                       // Regions: what the sender's side of the tree wants
+	recordKindCount                                      // Number: how many kinds the sender holds with all their keys
+	recordInterest                                       // Regions: the key ranges that the sender's side of the tree wants
 	recordUnused                                         // the link has left the sender's tree
 	recordSums                                           // Sums of the variables in Regions
 	recordHashes                                         // Items with hashes

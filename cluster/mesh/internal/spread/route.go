@@ -8,12 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
 )
 
-// This file decides which variables cross which link. At each tick, route tells each neighbour in the tree what this side of
-// the link wants. What both sides want is the link's scope, and a scope that grows starts a comparison (compare.go).
+// This file decides which variables cross which link. At each tick, route tells each neighbour in the spanning tree which variables
+// this side of the link wants (its interest). What both sides want is the link's scope, and a scope that grows starts a comparison
+// (compare.go).
 //
-// The second half of the file implements the barriers, with which the host waits until the node has caught up. An echo is sent
-// back and forth on each link of the tree, queued behind the pending answers. So when the echo ends, any comparison that began
-// before it has ended too.
+// The second half of the file implements the barriers, with which the host waits until the node has caught up. A record called an
+// echo is sent back and forth on each link of the tree, queued behind the pending answers. So when the echo ends, any comparison
+// that began before it has ended too.
 
 const (
 	// maxSplitTicks is for how many ticks the ends of a link must report different roots before the link carries changes. A tree
@@ -21,7 +22,7 @@ const (
 	maxSplitTicks = 8
 
 	// The node with the smallest election rank (spanning.Net.Name) becomes the root. The low idBits bits of a rank are the node's
-	// id. The bits above are smaller the more kinds the node holds completely.
+	// id. The bits above are smaller the more kinds the node holds completely (with all their keys).
 	idBits       = 48
 	maxKindCount = math.MaxUint16 - 1
 	// The range of the hops that are added to a path through a node that holds fewer kinds than the root.
@@ -44,7 +45,7 @@ func (m *Machine) SetInterest(s Scope) error {
 
 // Width returns how many kinds the node holds completely, and whether a neighbour holds fewer.
 func (m *Machine) Width() (kinds int, neighbourHasFewer bool) {
-	return m.kindCount, slices.ContainsFunc(m.net.Links(), func(l *link) bool { return l.State.agreed && l.State.kindCount < m.kindCount })
+	return m.kindCount, slices.ContainsFunc(m.net.Links(), func(l *link) bool { return l.State.handshakeDone && l.State.kindCount < m.kindCount })
 }
 
 // kindCountOf returns how many kinds a node holds completely, as encoded in its election rank.
@@ -75,7 +76,7 @@ func (m *Machine) route() {
 	var used []*link
 	for _, l := range m.net.Links() {
 		switch n := &l.State; {
-		case n.agreed && m.needed(l):
+		case n.handshakeDone && m.needed(l):
 			used = append(used, l)
 			m.routesStale = m.routesStale || !n.used
 		case n.used:
@@ -125,7 +126,7 @@ func (m *Machine) wantedOnThisSide(l *link, used []*link) Scope {
 		}
 	}
 
-	return Union(wanted...).coveredBy(l.State.common)
+	return Union(wanted...).coveredBy(l.State.compatibleKinds)
 }
 
 // rescope recomputes a link's scope, and compares the part that is new. It must be called after each change of sentInterest or
@@ -150,19 +151,19 @@ func (m *Machine) Barrier() uint64 {
 }
 
 // Passed returns the last barrier that was passed.
-func (m *Machine) Passed() uint64 { return m.passed }
+func (m *Machine) Passed() uint64 { return m.passedBarrier }
 
 // sendEchoes begins the echo of the newest barrier on each link that both ends use.
 func (m *Machine) sendEchoes() {
 	m.updatePassed()
-	if m.passed == m.barrier {
+	if m.passedBarrier == m.barrier {
 		return
 	}
 
 	for _, l := range m.net.Links() {
-		if n := &l.State; n.used && n.usedByPeer && n.echoed < m.barrier {
+		if n := &l.State; n.used && n.usedByPeer && n.echoedBarrier < m.barrier {
 			m.queueStates(l)
-			n.echoed, n.pending = m.barrier, append(n.pending, pendingAnswer{echo: &message{Number: m.barrier, Left: echoCount}})
+			n.echoedBarrier, n.pending = m.barrier, append(n.pending, pendingAnswer{echo: &message{Number: m.barrier, Left: echoCount}})
 		}
 	}
 }
@@ -178,26 +179,26 @@ func (m *Machine) handleEcho(l *link, echo message) {
 	case echo.Left > 0:
 		n.pending = append(n.pending, pendingAnswer{echo: &message{Number: echo.Number, Left: min(echo.Left, echoCount) - 1}})
 	case n.used && n.usedByPeer:
-		n.confirmed = min(echo.Number, n.echoed)
+		n.confirmedBarrier = min(echo.Number, n.echoedBarrier)
 		m.updatePassed()
 	default: // the link has left the tree meanwhile, and may come back
-		n.echoed = 0
+		n.echoedBarrier = 0
 	}
 }
 
-// updatePassed advances passed to the barrier that all needed links have confirmed. Without such a link no barrier is
+// updatePassed advances passedBarrier to the barrier that all needed links have confirmed. Without such a link no barrier is
 // passed.
 func (m *Machine) updatePassed() {
 	lowest := m.barrier
 	linked := false
 	for _, l := range m.net.Links() {
 		if m.needed(l) {
-			lowest = min(lowest, l.State.confirmed)
+			lowest = min(lowest, l.State.confirmedBarrier)
 			linked = true
 		}
 	}
 
 	if linked {
-		m.passed = max(m.passed, lowest)
+		m.passedBarrier = max(m.passedBarrier, lowest)
 	}
 }

@@ -13,16 +13,17 @@ import (
 )
 
 // This file has the replicas that a node keeps, for itself or to forward them. Local writes (Write) and the neighbours' deltas
-// (handleDeltas) both go through join. join queues the novelty, and reports it to the host if the variable is in the interest. At
-// the next tick, sendNovelties merges the queued novelties and writes them to each link whose scope has the variable.
+// (handleDeltas) both go through join. join queues the novelty (the part of the delta that was new), and reports it to the host if
+// the variable is in the interest (the set that the node wants for itself). At the next tick, sendNovelties merges the queued
+// novelties and writes them to each link whose scope (the set of variables that it carries) has the variable.
 
 // variable is this node's replica of one variable. The machine keeps it only once something has been joined into it.
 type variable struct {
-	id          wire.ID
-	state       wire.Object
-	novelties   []novelty // the novelties that wait for the next tick
-	relayed     bool      // whether it has changed while outside the interest, and no delivery includes that change yet
-	responsible bool      // whether this node has written to it, or has accepted a delivery of it
+	id             wire.ID
+	state          wire.Object
+	novelties      []novelty // the novelties that wait for the next tick
+	needsHandover  bool      // whether it has changed while outside the interest, and no delivery includes that change yet
+	deliverOnLeave bool      // whether this node has written to it, or has accepted a delivery of it
 
 	actor      crdt.Actor // the replica id of this node's writes; 0 before the first write
 	actorState []byte     // the private record of actor for this variable, such as its count of dots
@@ -107,7 +108,7 @@ func (m *Machine) inScope(s Scope) (all []*variable) {
 	return all
 }
 
-// dropOutside forgets the variables outside a scope, and begins to deliver those that were forwarded.
+// dropOutside forgets the variables outside a scope, and begins to deliver the forwarded ones to nodes that want them (deliver.go).
 func (m *Machine) dropOutside(s Scope) {
 	written := false
 	for _, v := range m.inScope(m.allKinds.notCoveredBy(s)) {
@@ -158,7 +159,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 		}
 
 		v.actorState = actorState
-		v.responsible = true
+		v.deliverOnLeave = true
 		m.closeGaps(v)
 
 		return nil
@@ -223,7 +224,7 @@ func (m *Machine) join(v *variable, delta []byte, from machine.NodeID) error {
 	if m.interest.Has(v.id) {
 		m.out.Changes = append(m.out.Changes, Change{v.id, added})
 	} else {
-		v.relayed = true
+		v.needsHandover = true
 	}
 
 	return nil
