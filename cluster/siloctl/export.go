@@ -198,7 +198,7 @@ func (r *dataInvocation) exportTo(ctx context.Context, out io.Writer, tempParent
 	})
 	all := b.Records(kinds...)
 	if r.backup == "" {
-		all = live.Converted(ctx, b, kinds...)
+		all = live.Converted(ctx, b, kinds...) // the silos migrate the values of variables that have an earlier version
 	}
 	if r.providers {
 		all = summary.withProviders(ctx, all, live)

@@ -98,7 +98,7 @@ func printFlow(w io.Writer, r *cluster.Report) {
 func flowNotes(r *cluster.Report) (notes []string) {
 	for _, s := range r.Silos {
 		switch {
-		case s.Silent != "":
+		case s.Silent != "": // Silent is the reason why the silo did not answer
 			notes = append(notes, fmt.Sprintf("Silo %s is not shown: it does not answer.", s.Addr))
 		case s.OlderBuild:
 			notes = append(notes, fmt.Sprintf("Silo %s is not shown: its build is older.", s.Addr))

@@ -25,7 +25,7 @@ import (
 // checkAll validates every line against the schema, dryRun asks the silos what they would do with each line without writing, and
 // storeAll then sends the lines in batches. No line may be stored twice, because the application may have changed its state in
 // between. So send records each line in a progress file (import_progress.go) before sending it. When the command is repeated,
-// such lines are only compared with their states.
+// such lines are only compared with their states. A tag identifies one stored value, like an HTTP ETag.
 
 const importHelp = `FILE contains JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The silos validate the
 whole file first, and the command lists the errors with their lines. With --check, it then writes nothing, and prints what
@@ -560,9 +560,9 @@ func (in *importer) checkBatch(ctx context.Context, rows []files.Row) error {
 	return fmt.Errorf("the check has stopped after the %d errors above", maxListedErrors)
 }
 
-// send stores the rows that no earlier import has sent. The other rows get the tag cluster.Doubted, so that the silo only
-// compares them. It syncs the progress file before and after sending. For each row it returns the result, and the stage that
-// earlier imports had reached. During the dry run it stores and records nothing.
+// send stores the rows that no earlier import has sent. The other rows get the tag cluster.Doubted, which marks them as possibly
+// stored already, so that the silo only compares them. It syncs the progress file before and after sending. For each row it
+// returns the result, and the stage that earlier imports had reached. During the dry run it stores and records nothing.
 func (in *importer) send(ctx context.Context, rows []files.Row) (results []cluster.PutResult, earlier []lineStage, err error) {
 	all := make([]cluster.Record, len(rows))
 	lines := make([]lineID, len(rows))

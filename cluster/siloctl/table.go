@@ -17,7 +17,8 @@ import (
 )
 
 // This file prints a cluster.Report as the tables of the commands status, members, grains and slots. It also has the helpers for
-// tables that all commands use. Every string that comes from a silo goes through printable.
+// tables that all commands use. Every string that comes from a silo goes through printable. SiloReport.Silent is the reason why a
+// silo did not answer, and is empty if it did.
 
 func printStatus(w io.Writer, r *cluster.Report) {
 	health := "healthy"
@@ -178,7 +179,7 @@ func remarks(s cluster.SiloReport) string {
 		if x.Votes > 0 {
 			all = append(all, fmt.Sprintf("not reached by %d", x.Votes))
 		}
-		if x.Condemned {
+		if x.Condemned { // the leader no longer renews the silo's lease
 			all = append(all, "given no lease")
 		}
 	}

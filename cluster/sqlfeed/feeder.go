@@ -19,8 +19,8 @@ import (
 
 // This file contains the main loop, which runs on one goroutine. feeder.run opens a session, which connects to the cluster and to
 // PostgreSQL, and repeats updates until something fails. Each update is one SQL transaction that locks the stored position,
-// applies batches of the feed, and stores the new position. So rows and position always agree, also after a crash or with several
-// feeders.
+// applies batches of the feed (the stream of the cluster's committed changes), and stores the new position in the feed. So rows
+// and position always agree, also after a crash or with several feeders.
 
 // feeder holds the settings of the command, from its flags.
 type feeder struct {
@@ -168,6 +168,7 @@ func (s *session) update(ctx context.Context) error {
 			return err
 		}
 
+		// Drop lists the kinds that the feed copies again from scratch, or that it no longer has.
 		for _, kind := range b.Drop {
 			copies[kind]++
 			if copies[kind] > maxCopies {

@@ -10,7 +10,8 @@ import (
 
 // The Planner moves slots away from the busiest silo: see "Load balancing" in doc.go. Package cluster/silo/internal/balance calls
 // Round on the leader of the membership log, with the calls that all silos have counted. Planning is greedy bin packing: plan
-// raises a limit on the calls of each silo until fit can place all slots under it.
+// raises a limit on the calls of each silo until fit can place all slots under it. A pool is a set of kinds that the same members
+// host, and has its own slots. A Place identifies one slot of one pool. The result is a Steer, the command that moves slots.
 
 // BalanceVersion returns the metadata entry with which a member advertises that it counts calls and allows load balancing.
 func BalanceVersion() Pair { return Pair{"balance", "1"} }

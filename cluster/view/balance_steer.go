@@ -34,6 +34,8 @@ const (
 
 func (Steer) tag() protowire.Number { return tagSteer }
 
+// steer applies the command. A pool is a set of kinds that the same members host, and has one row for each slot. A row's holder
+// is the member that serves the slot now, and its target is the member that should.
 func (c *pendingView) steer(command Steer) Outcome {
 	t := c.registry.table
 	// The plan is valid only for the view that it was made for. An earlier command of this entry may have changed that view.

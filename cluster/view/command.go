@@ -13,6 +13,10 @@ import (
 // This file defines the commands of the membership log and their encoding. Silos and the Lead propose commands, and
 // Registry.Apply executes them on every silo. Decoders re-encode what they have read and compare the bytes, so each entry has
 // exactly one encoding. The code for individual commands is generated from the pb directives, into format_gen.go.
+//
+// A Keeper is the membership state machine of one silo, and the Lead is that of the log's leader. A token is a slot's fencing
+// token, and a slot's target is the member that should hold it. A slot is sealed when no new turn may start in it. A pool is a
+// set of kinds that the same members host, and has its own slots.
 
 // Command is one operation in an entry of the membership log: [Join], [Ready], [Leave], [Left], [Renew], [Release], [Remove],
 // [Promote], [Demote], [Steer], [Gather], [Absent] or [Relocate].

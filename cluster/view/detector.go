@@ -11,7 +11,8 @@ import (
 
 // The Detector is the failure detector, and every silo runs one. It pings its three successors on a ring of the members, and asks
 // other members to help if a ping is not answered. After several misses it sends the leader a vote. The Detector never removes a
-// member: the Lead counts the votes and decides (lead.go).
+// member: the leader's state machine, the Lead, counts the votes and decides (lead.go). The host is the code that drives the
+// Detector and does its I/O.
 
 // probeFanout is the number of members that each member probes, and also the number of members that probe it.
 const probeFanout = 3

@@ -19,7 +19,7 @@ func (e *StaleToken) Error() string {
 		e.Grant.Slot, e.Grant.Kind, e.Grant.Token, e.Newest)
 }
 
-// Fence rejects tokens that are older than the newest token seen for their slot. Every component that accepts calls, replies or
+// Fence rejects fencing tokens that are older than the newest token seen for their slot. Every component that accepts calls, replies or
 // writes from grains has a Fence. It uses 32 KiB for each kind that it has seen, and is not safe for concurrent use. The zero
 // Fence has seen no tokens.
 type Fence struct {
@@ -30,7 +30,7 @@ type Fence struct {
 }
 
 // Apply records a newer view. Its tokens count as seen, except for those that were raised only by a merge of pools (see
-// [raisedTokens]).
+// [raisedTokens]). A pool is a set of kinds that share one array of slots.
 func (f *Fence) Apply(t *Table) {
 	if f.table == nil {
 		f.table = t
@@ -39,7 +39,7 @@ func (f *Fence) Apply(t *Table) {
 	}
 }
 
-// Admit accepts a grant and remembers its token, or returns a *StaleToken.
+// Admit accepts a grant (a slot with its token) and remembers its token, or returns a *StaleToken.
 func (f *Fence) Admit(g Grant) error {
 	newest := f.Newest(g.Kind, g.Slot)
 	if g.Token < newest && !f.hooks.skipFencing.On() && !faults.Is(faults.Epoch) {

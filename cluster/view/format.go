@@ -7,7 +7,8 @@ import (
 )
 
 // This file has the rules for rolling upgrades. Each member advertises the Format of its build. The cluster writes only the
-// lowest format among its members (FormatOf), and the Lead refuses a silo whose build is older than that format (AdmitsAt).
+// lowest format among its members (FormatOf), and the leader refuses a silo whose build is older than that format (AdmitsAt). A
+// metadata entry is a name-value pair in Member.Versions.
 
 // Format is the newest format of log entries, messages and stored records that this build writes. It grows by one with each
 // release that adds a format. A silo writes a newer format only when every member, and every store with a copy of the ledger,

@@ -10,6 +10,10 @@ import (
 // leader the requests that are due: to join, to renew the lease, to become active, to release slots or to leave. From each
 // Applied it learns its lease and its slots, and seals the slots that have another target. After each Step, publish creates the
 // Standing that calls are checked against.
+//
+// The host is the code that drives the Keeper and does its I/O. A pool is a set of kinds that the same members host. It has one
+// row for each slot, and a Place identifies such a row. A row names the member that serves the slot now (its holder), the member
+// that should (its target), and the holder's fencing token. To seal a slot is to stop starting turns in it.
 
 // Input is an event for the state machines of this package: [Keeper], [Lead] and [Detector]. The comment of each machine lists
 // the inputs that it handles. It ignores the others.

@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+// Before a slot moves to another silo, its target, it is sealed: no new turn starts in it. A row is the membership table's entry
+// for one slot of one pool (a set of kinds that the same members host), and has the slot's fencing token. The host is the code
+// that drives the Keeper, the silo's membership state machine.
+//
 // A sealed slot serves no calls until its last turn has ended, and background work may take long. So a slot that is to move first
 // drains its background work: no such work begins there, but its grains still serve calls. The Keeper seals the slot when the
 // host reports that it has waited for the work. Like a seal, this step is not cancelled if the slot's target changes meanwhile.

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// The Lead is the state machine that the leader of the membership log runs. The host creates one per term, and steps it with the
-// requests of the silos' Keepers and the votes of their Detectors. It only proposes entries: it learns what happened from
-// Applied, like every silo.
+// The Lead is the state machine that the leader of the membership log runs. The host, which is the code that does the I/O,
+// creates one per term. It steps the Lead with the requests of the silos' own membership state machines (Keeper), and the votes
+// of their failure detectors (Detector). It only proposes entries: it learns what happened from Applied, like every silo.
 
 type (
 	// Asked is a command that a silo sent by an Ask. The host has checked that the incarnation in the command is the sender.

@@ -7,7 +7,7 @@ import (
 
 // A new leader has not handled any renewal itself. If it counted every lease from its election, recovering from the death of a
 // leader would take the election plus a whole lease period. So every silo records when it applied each member's last renewal, and
-// passes these ages to the Lead when it is elected.
+// passes these ages to the leader's state machine (Lead) when it is elected.
 //
 // This is safe for the same reason as the leader's own count. A lease counts from the moment when its silo requested it. The
 // entry with that renewal is created later, and any replica applies it later still. So an age is never greater than the time for

@@ -1,7 +1,7 @@
 package view
 
-// Unreachable tells the [Lead] that most voters are running, but that their messages do not arrive. The host repeats it for as long
-// as that lasts, and steps down.
+// Unreachable tells the [Lead], the state machine of the membership log's leader, that most voters are running, but that their
+// messages do not arrive. The leader's silo repeats it for as long as that lasts, and steps down.
 type Unreachable struct{}
 
 func (Unreachable) input() {}

@@ -7,9 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// A silo serves only while its lease is valid. Its Keeper requests a renewal when Lease.Due reports that one is due, and extends
-// the lease when it sees that renewal in the log. The lease counts from the request, by the silo's clock. The leader counts from
-// the later moment when it applied the renewal, and waits longer (Times.Wait). So the lease ends before the silo can be removed.
+// A silo serves only while its lease is valid. Its membership state machine (Keeper) requests a renewal when Lease.Due reports
+// that one is due, and extends the lease when it sees that renewal in the log. The lease counts from the request, by the silo's
+// clock. The leader counts from the later moment when it applied the renewal, and waits longer (Times.Wait). So the lease ends
+// before the silo can be removed.
 
 // Times holds the timing parameters of leases. They must be the same on all silos of a cluster, except that a member may
 // advertise a longer Lease with [DistantVersion]. A field that is zero uses its default.

@@ -8,10 +8,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// This file computes which member should hold each slot of a pool. Registry.assignSlots calls place on every silo whenever the
-// members change, so the result must be deterministic. It works in three steps: remainingCapacities compares each member's slots with
-// its quota, shedExcess takes slots from members over their quota, and assignFree gives the free slots to members under their
-// quota.
+// This file computes which member should hold each slot of a pool, a set of kinds that the same members host. That member is the
+// slot's target, and is stored in the slot's row. Registry.assignSlots calls place on every silo whenever the members change, so
+// the result must be deterministic. It works in three steps: remainingCapacities compares each member's slots with its quota,
+// shedExcess takes slots from members over their quota, and assignFree gives the free slots to members under their quota.
 
 // candidate is a member that slots of a pool may be given to.
 type candidate struct {

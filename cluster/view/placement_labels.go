@@ -11,9 +11,9 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// A kind can be placed by a label. Then only the silos with that label host the kind, and it gets a pool like any kind that some
-// silos lack. This file serves only to explain a missing host. A silo without the label lists the kind and the label in its
-// metadata entries. So if no silo hosts the kind, every node can report which label is missing.
+// A kind can be placed by a label. Then only the silos with that label host the kind, and it gets a separate array of slots (a
+// pool) like any kind that some silos lack. This file serves only to explain a missing host. A silo without the label lists the
+// kind and the label in its metadata entries. So if no silo hosts the kind, every node can report which label is missing.
 
 const (
 	// missingLabelName is the name prefix of the metadata entries that list missing labels. A number follows the prefix.

@@ -11,8 +11,9 @@ import (
 // This file records which kinds have been moved to the leaders of their ledgers because of their transactions. Package
 // cluster/silo/internal/attract decides on such moves. These kinds are placed like kinds with //grain:place ledger (placement_with_ledger.go).
 //
-// The kinds of one Relocate get a pool of their own, and keep it when they are spread again. Returning to their previous pool
-// would raise its fencing tokens (pools_raised_tokens.go), which would end the activations of all its other kinds.
+// The kinds of one Relocate get a pool (an array of slots) of their own, and keep it when they are spread again. Returning to
+// their previous pool would raise its fencing tokens (pools_raised_tokens.go), which would end the activations of all its other
+// kinds.
 
 // Relocate places kinds with their ledgers, or spreads them over the silos again. The outcome is Outdated unless View is the
 // newest view, and Unknown if one of the kinds has no host. In both cases nothing moves. It requires [RelocateFormat].

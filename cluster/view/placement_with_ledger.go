@@ -13,8 +13,8 @@ import (
 )
 
 // This file places grains on the silo that leads their ledger (//grain:place ledger). Members list such kinds in their metadata
-// entries. Once Gather is logged, these kinds get pools of their own, and Registry.assignSlots computes their targets with
-// placeWithLedger.
+// entries. Once Gather is logged, these kinds get pools (arrays of slots) of their own. Registry.assignSlots uses placeWithLedger
+// to compute each slot's target, the member that should hold it.
 //
 // The targets are a function of the view, and the leaders of the ledgers transfer leadership to the same silos. So leadership
 // follows the slots, and an election moves no grain. Safety does not depend on the grains and the leader being on the same silo.

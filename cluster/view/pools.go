@@ -11,6 +11,9 @@ import (
 // assignSlots for each new view. assignSlots splits pools whose kinds now have different hosts (regroupPools), computes the targets
 // (placement.go), gives free slots to their targets (acquire), and joins pools that have the same hosts again (merge).
 // Earlier tables share the pools, so a changed pool is always a copy.
+//
+// A pool has one row for each slot. The row names the member that serves the slot now (its holder), the member that should (its
+// target), and the holder's fencing token. To seal a slot is to stop starting turns in it.
 
 // scratchRows holds scratch copies of rows for assignSlots. Most commands change no row, and then nothing is allocated for the rows.
 var scratchRows = sync.Pool{New: func() any { return new([Slots]row) }}

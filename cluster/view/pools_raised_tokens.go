@@ -3,10 +3,11 @@ package view
 // raisedTokens holds, by kind and slot, the fencing token that a slot had before a merge of pools raised it, or 0 if no merge
 // did. It is immutable. The Keeper and each Fence replace theirs on every new view, by calling advance.
 //
-// A merge (pools.go) changes a slot's token without changing its holder, which had no chance to seal the slot first. So the
-// holder seals it afterwards. Its activations finish under the previous token, as when a slot moves, and none begins under the
-// raised token. The release then gives the slot back to the same holder. The Registry cannot avoid this, because it must compute
-// the same tables as earlier releases.
+// A pool is a set of kinds that the same members host, and has one row for each slot. A merge of two pools (pools.go) changes a
+// slot's token without changing its holder, which had no chance to seal the slot first, that is, to stop starting turns in it. So
+// the holder seals it afterwards. Its activations finish under the previous token, as when a slot moves, and none begins under
+// the raised token. The release then gives the slot back to the same holder. The Registry cannot avoid this, because it must
+// compute the same tables as earlier releases.
 type raisedTokens map[string]*[Slots]uint64
 
 // previousToken returns the token that a slot had before it was raised, or 0.

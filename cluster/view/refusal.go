@@ -18,7 +18,7 @@ const (
 	Behind
 	// Elsewhere: another silo holds the slot. Try that one.
 	Elsewhere
-	// Moving: the slot is sealed and will be served by its target in a moment. Try again.
+	// Moving: the slot is being handed over, and its next holder will serve it in a moment. Try again.
 	Moving
 	// Nowhere: no silo that could hold the slot is active. Try again, or start a silo that hosts the kind.
 	Nowhere

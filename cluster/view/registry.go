@@ -8,6 +8,9 @@ import (
 // The Registry is the state machine of the membership log, and every silo has one. Apply runs an entry's commands on a
 // pendingView, which copies the members or pools when it first modifies them. If anything has changed, assignSlots (pools.go) updates
 // the slots, and the result is the next Table. Renewals alone do not create a new view. snapshot.go saves and restores the state.
+//
+// A pool is a set of kinds that the same members host, and has one row for each slot. The row names the member that serves the
+// slot now (its holder), the member that should (its target), and the holder's fencing token.
 
 // Registry is the replicated state machine of the membership log, which derives views from the log's entries. One goroutine at a
 // time drives it, in log order. The same entries produce the same views on every silo.

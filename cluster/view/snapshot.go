@@ -13,6 +13,9 @@ import (
 // This file encodes a Table for clients and tools, and the whole Registry for snapshots of the membership log. The encoders
 // (put…) and decoders (consume…) are generated, in format_gen.go. A decoded table is checked, and then indexed like one that the
 // Registry has built.
+//
+// A pool is a set of kinds that the same members host, and has one row for each slot. The row names the member that serves the
+// slot now (its holder), the member that should (its target), and the holder's fencing token.
 
 // maxSnapshot is the maximum size of a snapshot that is read, in bytes.
 const maxSnapshot = 64 << 20

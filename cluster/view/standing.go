@@ -7,7 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Grant is the right to serve the grains of one slot of one kind, under a token. The token is sent with every call that such a
+// A slot that is about to move to another silo is sealed: no new turn starts in it, but running turns may finish. A pool is a set
+// of kinds that the same members host, and has one row for each slot.
+
+// Grant is the right to serve the grains of one slot of one kind, under a fencing token. The token is sent with every call that such a
 // grain makes, every write of its state, and every reply.
 type Grant struct {
 	Kind  string
@@ -15,8 +18,9 @@ type Grant struct {
 	Token uint64
 }
 
-// Standing is a snapshot of what a silo may serve, as of one step of its [Keeper]. It is immutable: hosts keep the newest one in
-// an atomic pointer and query it from any goroutine. A query costs two map lookups, and allocates only for a refusal.
+// Standing is a snapshot of what a silo may serve, as of one step of its membership state machine, the [Keeper]. It is immutable:
+// hosts keep the newest one in an atomic pointer and query it from any goroutine. A query costs two map lookups, and allocates
+// only for a refusal.
 //
 // Everything that a turn does is guarded by one of these checks:
 //

@@ -70,7 +70,7 @@ type Row struct {
 	Place
 	// Holder is the only incarnation that may serve the slot. It is the zero Run while no incarnation can.
 	Holder Run
-	// Token is the number of the view in which the holder acquired the slot. It only grows.
+	// Token is the slot's fencing token: the number of the view in which the holder acquired the slot. It only grows.
 	Token uint64
 	// Target is the incarnation that should hold the slot. The holder releases the slot when the target is another incarnation.
 	Target Run
@@ -298,7 +298,7 @@ func (t *Table) index() {
 
 	t.storageMembers = nil
 	for i := range t.Members {
-		if m := &t.Members[i]; m.Keeps() {
+		if m := &t.Members[i]; m.Keeps() { // the member stores variables
 			t.storageMembers = append(t.storageMembers, storageMember{seedOf(m.ID), i})
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Frozen builds a static table from a list of members, without a log. Every slot is held by its target, with the table's number
-// as its token. It is meant for tests of hosts, and for a single silo that no other silo will ever join. Members without a State
+// Frozen builds a static table from a list of members, without a log. No slot is moving, and each has the table's number as its
+// fencing token. It is meant for tests of hosts, and for a single silo that no other silo will ever join. Members without a State
 // are Active, and members without Kinds host the given kinds.
 func Frozen(number uint64, kinds []string, members ...Member) *Table {
 	t := &Table{Number: number}
@@ -33,8 +33,8 @@ func Frozen(number uint64, kinds []string, members ...Member) *Table {
 	return t
 }
 
-// Always returns the Standing of a silo that holds its slots in t under a lease that never expires. It is meant for Frozen
-// tables.
+// Always returns the Standing (the snapshot of what it may serve) of a silo that holds its slots in t under a lease that never
+// expires. It is meant for Frozen tables.
 func Always(self Run, t *Table) *Standing {
 	s := &Standing{self: self, table: t, until: time.Duration(math.MaxInt64)}
 	if m, ok := t.Has(self); ok {
@@ -43,7 +43,7 @@ func Always(self Run, t *Table) *Standing {
 	return s
 }
 
-// Sealed returns a copy of s in which the slot of a grain is sealed. It is meant for tests of hosts.
+// Sealed returns a copy of s in which the slot of a grain is sealed, so that no new turn starts in it. It is meant for tests of hosts.
 func (s *Standing) Sealed(id wire.ID) *Standing {
 	g := Grant{Kind: id.Kind(), Slot: s.table.Slot(id)}
 	g.Token = s.table.kinds[g.Kind].rows[g.Slot].token

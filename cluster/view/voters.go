@@ -9,7 +9,7 @@ import (
 // The Electorate decides which silos vote in the logs that are replicated on all silos: the membership log and ledger 0. The
 // leader of each log fills in an Electorate (package cluster/silo/internal/membership), and makes the one change that Next
 // returns. Next first classifies the servers by their state (serverStates), and then tries its rules in order. voters_zones.go
-// has the rules for zones.
+// has the rules for zones. A silo has departed if it has handed its variables over, and has been away for longer than a restart takes.
 
 // Server is one replica in the Raft configuration of a log.
 type Server struct {

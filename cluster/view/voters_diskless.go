@@ -84,8 +84,8 @@ func (t *Table) eligibleVoters() []SiloID {
 	return slices.DeleteFunc(t.Staying(), func(id SiloID) bool { return !t.MayVote(id) })
 }
 
-// awaitOnlyDisk prevents the promotion of diskless silos while the only silo with a disk restarts after a crash. The view alone
-// cannot distinguish such a restart from a departure.
+// awaitOnlyDisk is a rule of the Electorate, the policy that chooses the Raft voters. It prevents the promotion of diskless silos
+// while the only silo with a disk restarts after a crash. The view alone cannot distinguish such a restart from a departure.
 func (e Electorate) awaitOnlyDisk(s *serverStates) {
 	hasCrashed := func(v Server) bool {
 		m, _ := e.Table.Member(v.ID)

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// These are the Electorate's rules for zones (see voters.go). They spread the voters so that the log survives the loss of a zone,
-// keep one vote for a lost zone (one whose silos are all dead), and move the leadership to the configured leader zone. Without
-// zones each silo is a zone of its own (domainOf), and the spreading changes no choice.
+// The Electorate is the policy that chooses the Raft voters (voters.go). These are its rules for zones. They spread the voters so
+// that the log survives the loss of a zone, keep one vote for a lost zone (one whose silos are all dead), and move the leadership
+// to the configured leader zone. Without zones each silo is a zone of its own (domainOf), and the spreading changes no choice.
 //
 // The rules work on a serverStates, in which each voter is serving, leaving or dead. Its field ready lists the non-voters that
 // are active and have caught up, and want is the desired number of voters. A store is permanently down if it is not a live member

@@ -31,7 +31,7 @@ type Backup struct {
 func NewBackup(cluster string, ledger *commit.Ledger) (*Backup, error) {
 	snapshot := ledger.Snapshot()
 	defer snapshot.Release()
-	snapshot.Detach()
+	snapshot.Detach() // remove the data that is specific to this cluster
 
 	b := &Backup{Manifest: backup.Manifest{Cluster: cluster, Position: ledger.Pos()}}
 	err := snapshot.Write(&b.ledger)
@@ -39,6 +39,7 @@ func NewBackup(cluster string, ledger *commit.Ledger) (*Backup, error) {
 		return nil, err
 	}
 
+	// EachOwed visits the deltas that some silo has not stored yet.
 	return b, snapshot.EachOwed(func(d commit.Delta) error { return b.add(d.Variable, d.Bytes) })
 }
 
@@ -77,12 +78,16 @@ func (b *Backup) Ledger(kinds map[string]wire.Kind, cluster string, firstView ui
 
 	pos := ledger.Pos()
 	isPartial := restore.IsPartial(&b.Manifest, ledger, ledgerHistory)
+
+	// Begin a new epoch (a period in the ledger's history), and record the restore. Resumed means that the ledger may have been
+	// rolled back.
 	ledgerHistory = ledgerHistory.Begin(pos, time.Now(), rand.Uint64())
 	ledgerHistory.Resumed = true
 	ledgerHistory.Origins = append(ledgerHistory.Origins, history.Restore{
 		From: b.Cluster, Position: pos, At: time.Now().UTC(), Cluster: cluster, View: firstView, Partial: isPartial,
 	})
 
+	// Skip the client numbers (the prefixes of transaction ids) that the old cluster may still allocate.
 	ledger.SkipClients(restore.SkippedClients)
 	ledger.Apply(pos+1, ledgerHistory.Entry(version, ledger.NextClient()))
 

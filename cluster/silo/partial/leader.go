@@ -41,8 +41,8 @@ type leader struct {
 	epochBegun bool // this incarnation has begun its epoch
 }
 
-// Amend returns an entry as the leader would append it. unapplied holds the preceding entries that this silo may not have
-// applied.
+// Amend returns an entry as the leader would append it, with the timestamps that package stamps assigns. unapplied holds the
+// preceding entries that this silo may not have applied.
 func (s *Silo) Amend(unapplied [][]byte, entry []byte) []byte {
 	entries := append(append([][]byte{}, unapplied...), entry)
 	s.leader.amend(entries, len(unapplied))
@@ -76,6 +76,7 @@ func (s *Silo) appendEntry(ctx context.Context, entry []byte) *link.LeaderReply 
 		return notLeaderReply()
 	}
 
+	// Exactly raises the entry's format to one in which the ledger refuses an amount that would overflow a counter.
 	result, err := s.Log.Append(ctx, commit.Exactly(entry))
 	if errors.Is(err, consensus.ErrNotLeader) {
 		return notLeaderReply()
@@ -85,7 +86,7 @@ func (s *Silo) appendEntry(ctx context.Context, entry []byte) *link.LeaderReply 
 	}
 
 	reply := &link.LeaderReply{Status: link.LeaderOK, Result: result, Applied: s.Ledger.Pos(), Now: s.Now().UnixNano()}
-	s.Eras.TellOfEra(entry, reply)
+	s.Eras.TellOfEra(entry, reply) // add what the proposer needs to know about the ledger's history, such as the epoch
 
 	return reply
 }
@@ -106,7 +107,7 @@ func (s *Silo) beginEpoch() bool {
 	lastPos := s.Ledger.Pos()
 	version, _, _ := s.Ledger.Get(history.Key)
 	next := s.Eras.History().Begin(lastPos, time.Now(), rand.Uint64())
-	next.Resumed = next.Resumed || s.Incarnation > 1
+	next.Resumed = next.Resumed || s.Incarnation > 1 // after a restart, the ledger may have been rolled back
 
 	_, err := s.Log.Append(s.Life.Context(), next.Entry(version, s.Ledger.NextClient()))
 	s.leader.epochBegun = err == nil && s.Eras.History().Mark(lastPos+1) == next.Mark(lastPos+1)
@@ -118,11 +119,14 @@ func (s *Silo) validate(ctx context.Context, r *link.LeaderRequest) *link.Leader
 	if s.Log.Barrier(ctx) != nil {
 		return notLeaderReply()
 	}
-	if r.Cut != (commit.ID{}) {
+	if r.Cut != (commit.ID{}) { // a transaction requests a snapshot read
 		return s.leader.snapshotReads.Take(s.Ledger, r, maxMessage/2)
 	}
 
 	reply := &link.LeaderReply{Status: link.LeaderOK, Stale: s.Ledger.Validate(r.Reads)}
+
+	// Checks are reads of variables, and Since reports whether those variables have changed. If they have, the reply gets the
+	// deltas that bring the transaction's copies of variables (Copies) up to date.
 	if len(r.Checks) > 0 {
 		reply.Since = s.Ledger.Since(r.Checks, 0)
 	}

@@ -78,7 +78,7 @@ type Silo struct {
 	Life      *lifetime.Life
 	Health    *health.Health
 	Ledger    *commit.Ledger
-	Eras      *epochs.Eras
+	Eras      *epochs.Eras // the history of the ledger: its restores, and its epochs, of which each leader begins one
 	Builds    *versions.Builds
 	Variables *variablehost.Host
 	Blocks    *txnhost.Coordinator
@@ -127,7 +127,7 @@ func Open(c Config) (*Silo, error) {
 	self := &identity.Self{ID: c.ID, Config: identity.Config{Incarnation: c.Incarnation, Views: c.Views, Log: c.Logger}}
 	s.Eras = epochs.New(epochs.Config{Self: self, Ledger: s.Ledger})
 	s.Builds = versions.New(versions.Config{Self: self, Kinds: c.Kinds, Ledger: s.Ledger})
-	s.leader.amend = stamps.Amend(c.Kinds, s.Ledger)
+	s.leader.amend = stamps.Amend(c.Kinds, s.Ledger) // gives the writes of a transaction one timestamp
 
 	err := s.openVariables()
 	if err != nil {
@@ -146,6 +146,7 @@ func Open(c Config) (*Silo, error) {
 }
 
 func (s *Silo) openVariables() (err error) {
+	// OnTrial marks the directory as unverified, because after a restart it may be an outdated copy.
 	s.Variables, err = variablehost.Open(s.Life.Context(), variablehost.Config{
 		Self: s.ID, Incarnation: s.Incarnation, Actor: rights.ActorOf(s.ID), ActorOf: rights.ActorOf, Views: s.Views, Kinds: s.Kinds,
 		Requests: s.Transport, Replicas: s.Transport, FS: s.FS, Now: s.Now, Logger: s.Logger, Fatal: s.Life.Fail,
@@ -282,6 +283,7 @@ func (d deleter) DeleteVariable(ctx context.Context, id wire.ID) error {
 		err = d.Log.WaitApplied(ctx, pos)
 	}
 	if err != nil {
+		// WithoutFate removes the cause's own statement about whether a call was executed.
 		return fmt.Errorf("deleting variable %v: %s: %w", id, wire.WithoutFate(err.Error()), wire.ErrUnknown)
 	}
 

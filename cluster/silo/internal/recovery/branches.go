@@ -9,8 +9,9 @@ import (
 )
 
 // A log may end with entries of a deposed leader, which the old cluster has discarded. Then each of two ledgers may have its
-// branch of a transaction that the other lacks. Before format 8 the transaction counts have no hashes, so they would mistake one
-// transaction for the other. So recovery also compares the transactions that the logs name.
+// branch of a transaction that the other lacks. Each ledger counts the transactions that it shares with each other ledger. Before
+// format 8 these counts have no hashes, so they would mistake one transaction for the other. So recovery also compares the
+// transactions that the logs name.
 //
 // It cannot compare transactions that are only in a snapshot, or whose outcomes the other ledger has forgotten. Only the hashes
 // of format 8 cover them.
@@ -56,6 +57,8 @@ func (p *replayer) applyAndRecord(position uint64, entry []byte) {
 	}
 
 	for i, command := range commands {
+		// In the two-phase commit, Conclude is the coordinating ledger's decision, and Finish gives that decision to a
+		// participant.
 		switch c := command.(type) {
 		case commit.Conclude:
 			if results[i].Code == commit.Committed {

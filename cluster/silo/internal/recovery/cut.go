@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The survivors' logs of several ledgers end at different moments. So one ledger may have its branch of a transaction that another
+// The survivors' logs of several ledgers end at different moments. So one ledger may have its part (branch) of a transaction that another
 // ledger knows nothing of. Such a ledger is ahead, and is rolled back to the entry before that branch. This may put a third ledger
 // ahead, so the step is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM
 // Computing Surveys 2002).
@@ -37,7 +37,8 @@ func (r *recovery) rollBackToConsistentCut(ctx context.Context) error {
 	}
 }
 
-// txnCounts returns the transaction counts of all ledgers that are not missing, keyed by ledger number.
+// txnCounts returns the transaction counts of all ledgers that a survivor has, keyed by ledger number. A ledger counts the
+// transactions that it shares with each other ledger.
 func (r *recovery) txnCounts() map[int]commit.Tallies {
 	all := map[int]commit.Tallies{}
 	for number, ledger := range r.ledgers {

@@ -44,7 +44,7 @@ type Config struct {
 	Files         seam.Provider
 }
 
-// recovery is one attempt to turn the copies into a backup.
+// recovery is one attempt to turn the copies of the surviving silos' data (the survivors) into a backup.
 type recovery struct {
 	Config
 	plan     *survivors.Plan
@@ -105,9 +105,9 @@ func hasCopies(dataDir string) bool {
 	return dataDir != "" && err == nil
 }
 
-// WithholdRights implements restore.Config.Amend. If the backup comes from a recovery, it withholds the lost silos' rights to
-// bounded counters, because nobody knows how much of them those silos have used. A right is the part of a counter's amount that
-// one silo may spend. cluster is the id of the new cluster.
+// WithholdRights implements restore.Config.Amend, the hook that changes a backup's ledger before the restore. If the backup comes
+// from a recovery, it withholds the lost silos' rights to bounded counters, because nobody knows how much of them those silos
+// have used. A right is the part of a counter's amount that one silo may spend. cluster is the id of the new cluster.
 func WithholdRights(dataDir string, ledger *commit.Ledger, cluster string) error {
 	plan, err := survivors.ReadPlan(dataDir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -144,6 +144,7 @@ func (r *recovery) makeBackup(ctx context.Context) error {
 		return err
 	}
 
+	// Absorb merges the other ledgers into ledger 0. Halted returns the error that has stopped a ledger, if any.
 	merged := r.ledgers[0]
 	if err := errors.Join(merged.Absorb(r.ledgers[1:]), merged.Halted()); err != nil {
 		return err
@@ -168,6 +169,7 @@ func (r *recovery) write(ctx context.Context, ledger *commit.Ledger) error {
 	snapshot := ledger.Snapshot()
 	defer snapshot.Release()
 
+	// Detach removes the data that is specific to the old cluster, so that a new cluster can start from the snapshot.
 	snapshot.Detach()
 	if err := w.Write(backup.Ledger, snapshot.Write); err != nil {
 		return err
@@ -250,6 +252,8 @@ func (r *recovery) checkSeen(ledger *commit.Ledger, survivor survivors.Survivor,
 		return err
 	}
 
+	// Judge compares that entry with the ledger's history. A Mark identifies an entry by its position and its epoch (Era), a
+	// period in that history. The relation is Same if the ledger has the entry, or if the mark is too old to tell.
 	comparison := ledgerHistory.Judge(r.plan.Cluster, ledger.Pos(), r.plan.Cluster, history.Mark{Era: seen.Era, Position: seen.Position})
 	if comparison.Relation == history.Same {
 		return nil

@@ -31,8 +31,8 @@ func (r *recovery) replayAll(ctx context.Context) error {
 			continue
 		}
 
-		// Ledger 0 is never a participant. The others start from their oldest snapshots, so that applyAndRecord sees as many
-		// entries as possible.
+		// Ledger 0 is never a participant of a two-phase commit: it only coordinates. The others start from their oldest
+		// snapshots, so that applyAndRecord sees as many entries as possible.
 		var from uint64
 		if number == 0 {
 			from = math.MaxUint64
@@ -169,6 +169,7 @@ func (p *replayer) afterChange() error {
 	}
 
 	if p.number == 0 {
+		// ByLedger checks this build against the schemas that the ledger has recorded so far.
 		if err := p.checker.ByLedger(p.ledger); err != nil {
 			return err
 		}

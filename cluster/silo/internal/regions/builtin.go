@@ -14,10 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file determines when the variables of package builtin may be used. Release 0.4 reports any global kind in the ledger
-// (commit.Region.Families) that its build lacks, and a kind is never removed from that list. So the ledger registers a built-in
-// variable as global only when it is needed: the logins variable if the application has logins, the revocations variable at the
-// first revocation, and either one if a linked region has registered it.
+// This file determines when the variables of package builtin may be used. They are global, which means that all regions share
+// them. A kind is the declared name of a variable. Release 0.4 reports any global kind in the ledger (commit.Region.Families)
+// that its build lacks, and a kind is never removed from that list. So the ledger registers a built-in variable as global only
+// when it is needed: the logins variable if the application has logins, the revocations variable at the first revocation, and
+// either one if a linked region has registered it.
 
 // isWanted reports whether the ledger should register a kind as global without an explicit request.
 func (s *Regions) isWanted(r *commit.Region, kind string) bool {
@@ -29,6 +30,7 @@ func (s *Regions) isUpgraded(r *commit.Region, kind string) bool {
 	return len(s.olderRegions(r, kind)) == 0 && slices.ContainsFunc(r.Others, hasAnswered)
 }
 
+// hasAnswered reports whether a region has ever answered this one. The ledger then has the id of its cluster.
 func hasAnswered(other commit.LinkedRegion) bool { return other.ID.Cluster != "" }
 
 // Begin makes the ledger register a built-in variable as global, unless a silo or a region lacks it. In that case
@@ -44,6 +46,8 @@ func (s *Regions) Begin(ctx context.Context, kind string) error {
 // variable.
 func (s *Regions) ensureGlobal(ctx context.Context, kind string) error {
 	st := s.state.Load()
+
+	// Founded means that this cluster has been set up as a region.
 	if st.IsGlobal(kind) || st.IsDropped(kind) || !st.Founded || !builtin.Is(kind) || s.mayBecomeGlobal(kind) != nil {
 		return nil
 	}
@@ -101,6 +105,7 @@ func (s *Regions) Has(kind string) bool {
 // MayShare returns an error if a built-in variable must not be written now. A region that has never answered does not prevent the
 // write. Otherwise adding a region would stop revocations between the others.
 func (s *Regions) MayShare(kind string) error {
+	// Everywhere fails if the build of some silo lacks the variable.
 	if err := s.Builds.Everywhere(kind); err != nil {
 		return fmt.Errorf("a silo of this region has an earlier release: %w", err)
 	}
@@ -174,6 +179,8 @@ func (s *Regions) Writes(kind string) map[string]uint64 {
 // IsCaughtUp reports whether this region has all writes that the others have reported.
 func (s *Regions) IsCaughtUp() bool {
 	r := s.Ledger.Region() // The cached state may lag behind the deletions of a transfer.
+
+	// Has is a version vector of applied writes. Stage.Sender is set while a state transfer from another region is in progress.
 	applied := r.Has()
 	return r.Stage.Sender == "" && !slices.ContainsFunc(r.Others, func(other commit.LinkedRegion) bool { return !applied.Covers(other.Has) })
 }

@@ -97,6 +97,7 @@ func (w *controlWriter) due(s *Regions, now time.Duration, frame []byte) (messag
 
 	w.profiles = profiles
 	if len(changed) > 0 {
+		// An announcement extends the receiver's timeout for the next frame, which the profiles delay.
 		messages = append(messages, region.Announcement(size))
 	}
 
@@ -163,7 +164,9 @@ func (c *controlReader) handleProfile(ctx context.Context, encoded []byte) error
 		return c.invalid(err)
 	}
 
-	_, refused := c.Ledger.ExportNothing(p.ID) // the ledger admits the same clusters in both directions
+	// ExportNothing is called only for its error, which means that the ledger refuses to send writes to that cluster. The ledger
+	// admits the same clusters in both directions.
+	_, refused := c.Ledger.ExportNothing(p.ID)
 	c.profiles++
 	if c.profiles == 1 {
 		c.admitted = refused == nil && p.ID.Name == c.sender

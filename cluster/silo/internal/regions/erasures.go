@@ -44,7 +44,7 @@ type ErasureStep func(ctx context.Context, due commit.Vector) error
 // for the end of the erasure.
 func (s *Regions) ConfirmErasures(ctx context.Context, prepare, purge ErasureStep) error {
 	r := s.Ledger.Region()
-	due := r.Erasures()
+	due := r.Erasures() // a version vector of the requests for erasures; Purged is the vector of the completed ones
 
 	// Founded is false in a restored cluster that is not a region yet. Scrubbing means that the log still contains keys or deltas
 	// of deleted variables, which a purge would leave behind.

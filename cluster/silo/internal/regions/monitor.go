@@ -40,7 +40,7 @@ var stallTimeout = switchTimeout + region.TimeFor(region.MaxFrame)
 // which tests skip idle time.
 type senderMonitor struct {
 	lastStatusAt time.Time
-	// awaited is a vector that this region had at some point, and lacking is how many of its entries the sender's region lacks.
+	// awaited is a version vector that this region had at some point, and lacking is how many of its entries the sender's region lacks.
 	// New writes do not increase that number.
 	awaited commit.Vector
 	lacking uint64
@@ -61,12 +61,13 @@ func (monitor *senderMonitor) update(now, clock time.Time, status senderStatus, 
 	}
 
 	applied := own.Has()
-	origin := own.ID.Origin()
+	origin := own.ID.Origin() // the key of this region's own writes in a version vector
 
-	// A copy of this cluster's disks has its id, but makes different writes.
-	knowsUs := status.Fetches == own.ID.Cluster && status.Has.Of(origin) <= applied.Of(origin) && own.Contradicts(status.Has) == nil
+	// A copy of this cluster's disks has its id, but makes different writes. Contradicts detects different writes under the same
+	// sequence numbers.
+	fetchesFromThisCluster := status.Fetches == own.ID.Cluster && status.Has.Of(origin) <= applied.Of(origin) && own.Contradicts(status.Has) == nil
 	lacking := status.Has.Lacks(monitor.awaited)
-	fetches := knowsUs && (lacking == 0 || lacking < monitor.lacking || status.InTransfer)
+	fetches := fetchesFromThisCluster && (lacking == 0 || lacking < monitor.lacking || status.InTransfer)
 
 	// Silence proves nothing. A region that has removed this one refuses the link, and the link reports that itself.
 	if fetches || now.Sub(monitor.lastStatusAt) > statusTTL || !status.Linked {
@@ -77,7 +78,7 @@ func (monitor *senderMonitor) update(now, clock time.Time, status senderStatus, 
 	}
 
 	timeout := switchTimeout
-	if knowsUs {
+	if fetchesFromThisCluster {
 		timeout = stallTimeout
 	}
 

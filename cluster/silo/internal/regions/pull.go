@@ -99,6 +99,7 @@ func (s *Regions) checkDelta(variable wire.ID, delta []byte) error {
 		return err
 	}
 
+	// Everywhere checks that all silos have the variable, and MayJoin that they have the fields that the delta changes.
 	return cmp.Or(s.Builds.Everywhere(variable.Kind()), s.Builds.MayJoin(variable, delta))
 }
 
@@ -165,8 +166,8 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 			return ctx.Err()
 		}
 
-		// Problems (monitor.go) are sent only in a request, so the stream must be reopened when they change. A transfer is not
-		// interrupted for that, because it would then have to resend a variable.
+		// Problems (monitor.go) are sent only in a request, so the stream must be reopened when they change. A state transfer
+		// (Stage) is not interrupted for that, because it would then have to resend a variable.
 		if !slices.Equal(problems, p.problemsWith(e.Region)) && p.state.Load().Stage.Sender != e.Region {
 			return commit.LinkGap.Errorf("the stream is opened again with other options")
 		}
@@ -182,6 +183,7 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 	case io.EOF:
 		return nil
 	case errForged:
+		// LinkStranger is the class of errors for a peer that is not the expected region.
 		return commit.LinkStranger.Errorf("at the address of region %q, %v. Correct the address, and let proxies pass the header %s", e.Region, err, header)
 	}
 

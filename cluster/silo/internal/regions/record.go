@@ -47,13 +47,17 @@ func (s *Regions) beginJoining(r *commit.Region, c commit.SetRegion) error {
 	}
 
 	rec.Joining = &region.Joining{Cluster: c.Cluster, WasRunning: !s.isNew(r)}
+
+	// Repair tracks lost data that must be fetched from other regions. Founding returns the restore, if any, that this cluster
+	// was bootstrapped from. A partial backup counts as a loss.
 	rec.Repair = rec.Repair.Restored(r, s.History().Founding().Partial)
 	return s.writeRecord(rec, version)
 }
 
 // isNew reports whether the cluster has just been bootstrapped, or was restored and is not a region yet.
 func (s *Regions) isNew(r *commit.Region) bool {
-	epochs := s.History().Eras // the id of an epoch is approximately its start time
+	// An epoch is a period in the history of ledger 0. Its id is approximately its start time.
+	epochs := s.History().Eras
 	return r.ID.Cluster != "" && !r.Founded || len(epochs) == 0 || time.Since(time.Unix(0, int64(epochs[0].ID))) < newClusterAge
 }
 
@@ -87,7 +91,8 @@ func (s *Regions) maintainRecord() {
 	})
 }
 
-// isUnreconciled reports whether the region is waiting, and the current leader of the ledger has not reconciled the record.
+// isUnreconciled reports whether the region is waiting to catch up with the others, and the current leader of the ledger has not
+// reconciled the record.
 func (s *Regions) isUnreconciled() bool {
 	st := s.state.Load()
 	_, hasLeader := s.Log.Leader()
@@ -108,7 +113,7 @@ func (s *Regions) stopWaiting() error {
 func (s *Regions) recordInputs(links []region.Status, members *view.Table) region.Facts {
 	ledger := s.Ledger
 	f := region.Facts{Links: links, Replicas: s.minReplicas(), Era: ledger.Era()}
-	for _, m := range members.Keepers() {
+	for _, m := range members.Keepers() { // the members that store variables
 		f.Keepers = append(f.Keepers, string(m.ID))
 	}
 
@@ -125,7 +130,7 @@ func (s *Regions) recordInputs(links []region.Status, members *view.Table) regio
 	return f
 }
 
-// reconcile rewrites the record if the current inputs change it.
+// reconcile rewrites the record if the current inputs change it. Record.Review computes the new record from those inputs.
 func (s *Regions) reconcile(links []region.Status) error {
 	f := s.recordInputs(links, s.Views.Current())
 	rec, version := region.ReadRecord(s.Ledger)

@@ -91,7 +91,7 @@ type Regions struct {
 	// serving is read-locked by each responder, except while the responder is sending. So no responder uses the ledger after the
 	// incarnation has closed it.
 	serving        sync.RWMutex
-	streams        sync.Map // the nonces of the requests that are being answered, as keys
+	activeNonces   sync.Map // the nonces of the requests that are being answered, as keys
 	problemTracker problemTracker
 }
 
@@ -145,6 +145,7 @@ func (s *Regions) Start() {
 		return
 	}
 
+	// Chore returns a tracker that raises this health warning while the loop below keeps failing.
 	failing := s.Health.Chore("region", "the ledger does not accept the settings of the region, so global variables may not work",
 		"See the cause, and whether the ledger has a leader")
 	s.Health.Watch(s.examine)
@@ -174,6 +175,8 @@ func (s *Regions) configure() error {
 	}
 
 	r := s.Ledger.Region()
+
+	// In the region and in the command, Families lists the kinds of global variables, and Others lists the linked regions.
 	c := commit.SetRegion{Name: s.Settings.Name, Cluster: s.Cluster(), Now: time.Now().UnixNano()}
 	for _, kind := range s.global {
 		if !r.IsGlobal(kind) && s.mayBecomeGlobal(kind) == nil && s.isWanted(&r, kind) {
@@ -192,6 +195,7 @@ func (s *Regions) configure() error {
 		}
 	}
 
+	// Founded is false until the cluster has been set up as a region.
 	differs := !r.Founded || len(c.Families)+len(c.Others) > 0
 	if c.Name != "" { // only a silo with settings has a name, and only such a silo sets the log limit
 		c.LogLimit = uint64(cmp.Or(s.Settings.LogBytes, commit.DefaultLogLimit))
@@ -253,6 +257,7 @@ func (s *Regions) CatchUp(ctx context.Context) (uint64, error) {
 	}
 
 	if err != nil {
+		// WithoutFate removes the cause's own statement about whether a call was executed.
 		return 0, fmt.Errorf("the ledger of the region does not answer (%s): %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 

@@ -19,9 +19,9 @@ import (
 //   - Pause is the reason why nothing arrives, and is nil while the link works. Two causes may resolve by themselves:
 //     LinkUnreachable means that the other region does not answer, and LinkTrimmed means that its log does not go back far
 //     enough, so a transfer follows.
-//   - States reports that a transfer is in progress.
+//   - States reports that a state transfer is in progress, in which this region fetches whole variables.
 //   - Stuck reports that several streams in a row have ended at the same point of a transfer.
-//   - Silence is the time since the last frame.
+//   - Heard reports that a frame has arrived, and Silence is the time since the last frame.
 
 // logNearlyFull is the fraction of its size limit at which the log of writes kept for other regions causes a health warning.
 const logNearlyFull = 0.8
@@ -42,7 +42,7 @@ func (s *Regions) Report() *trouble.Region {
 	st := s.state.Load()
 	r := &st.Region
 	report := &trouble.Region{Name: cmp.Or(s.Settings.Name, r.ID.Name), LogBytes: r.LogBytes, LogLimit: r.LogLimit}
-	unpurged := r.Unpurged()
+	unpurged := r.Unpurged() // the regions that have yet to confirm an erasure of deleted data
 	for _, c := range s.conditions(st) {
 		l := trouble.Link{
 			Region:     c.Region,

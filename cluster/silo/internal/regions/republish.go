@@ -57,7 +57,8 @@ func (r republisher) Loss(ctx context.Context) (variablehost.Loss, error) {
 	}
 
 	// An outage becomes a loss if the silos that are down are removed. A leader of release 0.5 has recorded losses without a
-	// position, which the next reconciliation adds.
+	// position, which the leader's next update of the record adds. Overlooks reports whether there is a loss or an outage that
+	// the record does not show yet.
 	repair := r.readState().record.Repair
 	lacksPosition := repair.Losses > 0 && repair.LostAt == 0
 	mayGrow := repair.Outage || lacksPosition || repair.Overlooks(r.recordInputs(nil, r.Views.Current()))

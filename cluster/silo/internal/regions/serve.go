@@ -54,11 +54,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	// An attacker who has recorded a request could replay it. This check allows only one stream per request at a time on this
 	// silo.
-	if _, repeated := s.streams.LoadOrStore(callerHandshake.nonce, nil); repeated {
+	if _, repeated := s.activeNonces.LoadOrStore(callerHandshake.nonce, nil); repeated {
 		http.Error(w, "the request is being answered already", http.StatusConflict)
 		return
 	}
-	defer s.streams.Delete(callerHandshake.nonce)
+	defer s.activeNonces.Delete(callerHandshake.nonce)
 
 	controller := http.NewResponseController(w) // if the writer does not support deadlines, none apply
 	_ = controller.SetReadDeadline(time.Now().Add(bodyTimeout))

@@ -48,7 +48,8 @@ type state struct {
 	replaced     chan struct{} // closed when there is a newer state
 }
 
-// isUsable reports whether global variables may be used.
+// isUsable reports whether global variables may be used: the cluster is set up as a region, it is not merging a state transfer,
+// and it is not waiting to catch up with the other regions.
 func (st *state) isUsable() bool { return st.Serves() && !st.record.Waits(&st.Region) }
 
 // readState returns a new snapshot of the ledger. The region.Record is written before the commit.Region is set up, so it must be
@@ -127,8 +128,9 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 	}
 }
 
-// vectorOf converts the entries of a session token that belong to regions into a version vector. Such an entry has the origin in
-// its field Silo, and the epoch in View.
+// vectorOf converts the entries of a session token that belong to regions into a version vector. Such an entry has the origin
+// (the id under which a region numbers its writes) in its field Silo, and the epoch (a period in the history of that region's
+// ledger) in View.
 func vectorOf(seen []wire.Stamp) (v commit.Vector) {
 	for _, stamp := range seen {
 		if stamp.OfRegion() {
@@ -170,6 +172,7 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 		}
 
 		if !backoff.Sleep(ctx, replyReserve) {
+			// WithoutFate removes the cause's own statement about whether a call was executed.
 			return fmt.Errorf("a silo has not confirmed the writes of the token (%s): %w", wire.WithoutFate(err.Error()), wire.ErrBehind)
 		}
 	}
@@ -200,7 +203,7 @@ func (s *Regions) checkUsable(st *state, kind string, wanted commit.Vector) erro
 		return versions.Dropped(kind)
 	case !st.IsGlobal(kind) && s.mayBecomeGlobal(kind) != nil: // the variable is empty, and writes are refused, until the upgrade has finished
 		return nil
-	case !st.IsGlobal(kind) || !st.Founded:
+	case !st.IsGlobal(kind) || !st.Founded: // Founded: the cluster has been set up as a region
 		return errNoRegion
 	case st.record.Waits(&st.Region):
 		return errJoining

@@ -73,6 +73,7 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 		}
 
 		if !errors.Is(err, txnhost.ErrStale) {
+			// Decided returns a position of ledger 0 that includes everything that this silo has committed there.
 			return s.Blocks.Decided(), err
 		}
 		if _, err := s.CatchUp(ctx); err != nil {

@@ -44,7 +44,7 @@ func (s *Reporter) Unready() error {
 		return errors.New("the other silos have removed this one, because they had not heard from it for too long: it joins again")
 	case self.State != view.Active:
 		return fmt.Errorf("the silo is %s", self.State)
-	case !s.Membership.Standing().Leased(s.Membership.Now()):
+	case !s.Membership.Standing().Leased(s.Membership.Now()): // Standing is a snapshot of this silo's lease and slots
 		return errors.New("the silo has lost its lease, and serves no grains: it has not heard from a majority of the silos for too long")
 	}
 
@@ -72,19 +72,19 @@ type stallNotice struct {
 // HeardOfStall is the handler of link.ServiceStalled. It records another silo's notice that its disk has stalled.
 func (s *Reporter) HeardOfStall(from actor.Peer, cause []byte) {
 	if id := s.Self.SiloAt(from); id != "" {
-		s.stalled.Store(id, &stallNotice{from, string(cause), time.Now()})
+		s.stallNotices.Store(id, &stallNotice{from, string(cause), time.Now()})
 	}
 }
 
 // examineDisks warns about another silo's stalled disk until that silo runs again or has been removed.
 func (s *Reporter) examineDisks(f *wire.Findings) {
-	for id, value := range s.stalled.Range {
+	for id, value := range s.stallNotices.Range {
 		id := id.(view.SiloID)
 		notice := value.(*stallNotice)
 		stores, _ := s.Ledgers.MembershipLog.Members()
 		current, _ := s.Self.Views.Current().Member(id)
 		if _, isMember := stores.Find(string(id)); !isMember || current.Incarnation > notice.from.Incarnation {
-			s.stalled.CompareAndDelete(id, notice)
+			s.stallNotices.CompareAndDelete(id, notice)
 			continue
 		}
 

@@ -78,7 +78,7 @@ func (s *Reporter) LiveFigures(withKeys bool) *live.Figures {
 	}
 
 	f.Region = s.Hosts.Regions.Report()
-	f.Variables, _ = s.Variables.Kept()
+	f.Variables, _ = s.Variables.Kept() // the number of variables that this silo stores
 
 	for id, lag := range s.Variables.Lags() {
 		if p, probed := f.Peers[string(id)]; probed || lag.Changes+lag.Variables > 0 {
@@ -133,10 +133,10 @@ func (s *Reporter) outputs() []live.Output {
 		byName[name] = o
 	}
 
-	for _, x := range scan.Stations {
+	for _, x := range scan.Stations { // the running instances of operators
 		update(x.Node, func(o *live.Output) {
-			// An output may have several operator instances. The Kind of a "gather" instance is used as the operator's name only
-			// if there is no other instance.
+			// An output may have several operator instances. A "gather" instance combines the results of the others. Its Kind is
+			// used as the operator's name only if there is no other instance.
 			if o.Operator == "" || x.Kind != "gather" {
 				o.Operator = x.Kind
 			}
@@ -148,8 +148,8 @@ func (s *Reporter) outputs() []live.Output {
 
 	for _, l := range scan.Links {
 		update(l.From.Node, func(o *live.Output) {
-			o.Cut = o.Cut || l.Cut
-			if l.Queued { // otherwise the delay belongs to an old change
+			o.Cut = o.Cut || l.Cut // Cut means that an upstream operator is unreachable
+			if l.Queued {          // otherwise the delay belongs to an old change
 				o.Delay = max(o.Delay, l.Delay.Seconds())
 			}
 		})

@@ -151,6 +151,8 @@ func (s *Reporter) measureMembership(out Sink) {
 	out.Gauge("martinelli_membership_version", "Version of the membership that the silo knows.", float64(v.Number))
 	out.Gauge("martinelli_slots", "Slots of the key space that the silo holds.", float64(held))
 	out.Gauge("martinelli_slots_moving", "Slots that are moving from this silo to others.", float64(moving))
+
+	// Standing is a snapshot of this silo's lease and slots. Left returns the remaining time of the lease.
 	remaining := s.Membership.Standing().Left(s.Membership.Now())
 	out.Gauge("martinelli_lease_seconds", "Time left of the silo's lease, without which it serves no grains.", remaining.Seconds())
 
@@ -198,7 +200,7 @@ func (s *Reporter) measureLedgers(out Sink) {
 
 	out.Gauge("martinelli_ledgers", "Ledgers among which the cluster divides transactional state (Config.Ledgers).", float64(s.Ledgers.Layout.Count))
 	for _, l := range s.Ledgers.Report() {
-		log := ledgers.PartOf(l.Number)
+		log := ledgers.PartOf(l.Number) // the ledger's name
 		current := 0
 		out.Gauge("martinelli_ledger_prepares",
 			"Transactions across several ledgers that are prepared in this one and not decided yet.", float64(l.Prepares), "log", log)

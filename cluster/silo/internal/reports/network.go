@@ -156,7 +156,8 @@ func (s *Reporter) ping(dest view.SiloID) error {
 	for _, service := range []actor.Service{link.ServiceControlEcho, link.ServiceEcho} {
 		_, err := s.Self.Peers.With(service).Request(ctx, dest, nil)
 
-		// A full queue of calls means overload, because the control channel has just answered.
+		// A full queue of calls means overload, because the control channel has just answered. actor.Waits is the text with which
+		// a silo refuses a service that has no handler.
 		overloaded := service == link.ServiceEcho && errors.As(err, new(*actor.LimitReached))
 		if err != nil && !strings.Contains(err.Error(), actor.Waits) && !overloaded {
 			return err

@@ -72,7 +72,7 @@ func (p *probes) runRound(ctx context.Context, self *identity.Self) map[string]l
 
 		if due {
 			result.recordProbe(now, traffic.Messages)
-			go p.probe(ctx, self, m.ID, result) // the goroutine ends with the incarnation, or after live.Patience
+			go p.probe(ctx, self, m.ID, result) // the goroutine ends with the incarnation, or at the timeout live.Patience
 		}
 
 		peer.Quiet = result.quietRounds

@@ -36,7 +36,7 @@ type Config struct {
 	Health         *health.Health
 	Kinds          map[string]wire.Kind
 	Dir            disks.Dir
-	Judge          *schemas.Judge
+	Judge          *schemas.Judge // the schema compatibility checker
 	Membership     *membership.Membership
 	Ledgers        *ledgers.Set
 	Variables      *variablehost.Host
@@ -48,8 +48,8 @@ type Config struct {
 	Ahead          func(addr string) time.Duration // the skew of a simulated silo's clock; may be nil
 	LiveState      *LiveState
 	CallRate       func() uint64
-	HandedOver     func(view.Member) bool
-	Stranded       func(view.SiloID) bool
+	HandedOver     func(view.Member) bool // reports whether a dead member has handed its variables over to other silos
+	Stranded       func(view.SiloID) bool // reports whether a store's last handover has failed
 
 	// As in silo.Config.
 	MaxMessage int
@@ -61,7 +61,7 @@ type Reporter struct {
 	Config
 	undeclaredCount undeclaredCount
 	links           links
-	stalled         sync.Map // maps each view.SiloID that has reported a stalled disk to its *stallNotice
+	stallNotices    sync.Map // maps each view.SiloID that has reported a stalled disk to its *stallNotice
 }
 
 // New returns the Reporter of an incarnation. It starts nothing.
@@ -98,6 +98,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	r.ReportLedgers = link.ReportLedgers{Ledgers: s.Ledgers.Layout, Replicas: s.Ledgers.Report()}
 
 	for _, x := range v.CurrentRelocations() {
+		// A relocation has moved the grains of a kind to the leader of their ledger, or has spread them over the silos again.
 		r.Relocations = append(r.Relocations, link.ReportRelocation{Kind: x.Kind, WithLedger: x.WithLedger, Because: x.Motive.String(), Since: x.Since})
 	}
 
@@ -106,6 +107,8 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	r.LogVoters, r.LedgerVoters = voterIDs(stores), voterIDs(ledger)
 
 	for _, m := range v.Members {
+		// ledgers.Standing returns a store's role in a Raft log: voter, non-voter or none. Keeps reports whether a member stores
+		// variables.
 		logRole := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
 		if !m.Alive() && !m.Keeps() && logRole == link.NotInLog {
 			continue // the member has left, and is remembered only so that the same incarnation cannot rejoin
@@ -131,6 +134,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	}
 
 	for _, x := range s.Membership.Suspects() {
+		// A suspect is a member that may be dead. Condemned means that the leader no longer renews its lease.
 		r.Suspects = append(r.Suspects, link.ReportSuspect{ID: x.Run.ID, Votes: x.Votes, Silent: x.Silent, Condemned: x.Condemned})
 	}
 

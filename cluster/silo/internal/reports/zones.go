@@ -89,7 +89,7 @@ func losesMajority(t *view.Table, group *consensus.Group, silos []view.SiloID) b
 // skips variables that are replicated everywhere, and variables with fewer than three replicas, which lose their majority with
 // any single silo.
 func (s *Reporter) kindsLosingMajority(t *view.Table, silos []view.SiloID) (kinds int) {
-	hosts := t.Keepers()
+	hosts := t.Keepers() // the members that store variables
 	var lost []view.SiloID
 	for _, m := range hosts {
 		if !m.Alive() || slices.Contains(silos, m.ID) {

@@ -31,7 +31,8 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 			return nil, identity.ErrSilosOnly
 		}
 
-		// The reply to a validation may contain deltas of these variables, so the client must be allowed to read them.
+		// Copies lists the variables that a read-only transaction has read. The reply to a validation may contain deltas of these
+		// variables, so the client must be allowed to read them.
 		for _, c := range r.Copies {
 			if err := s.Policy.Unreadable(ctx, from, wire.Reading{Variable: c.Variable}); err != nil {
 				return (&link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}).Append(nil), nil
@@ -54,12 +55,12 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 		r.Ledger = 0
 		if s.Ledgers.Layout.Count > 0 { // this silo routes the request to the ledgers that it concerns
 			reply := s.Hosts.Blocks.Serve(ctx, r)
-			reply.TakesAll = false // so the client sends no OpProposeAll
+			reply.TakesAll = false // do not advertise support for batches of proposals (OpProposeAll)
 			return reply.Append(nil), nil
 		}
 
-		// Each entry is admitted separately. A request with a Ticket appends nothing, and only asks for the outcomes of entries
-		// that were proposed earlier.
+		// OpProposeAll proposes a batch of entries. Each entry is admitted separately. A request with a Ticket appends nothing,
+		// and only asks for the outcomes of entries that were proposed earlier.
 		if r.Op == link.OpProposeAll && r.Ticket == 0 {
 			admit := func(entry []byte) ([]byte, error) { return s.admitEntry(ctx, from, entry) }
 			return s.Leaders.ProposeForClient(ctx, r.Proposals, admit).Append(nil), nil
@@ -75,7 +76,7 @@ func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byt
 // admitEntry returns the entry to append on behalf of a client, or an error if the client's entry is not allowed. A client may
 // send five commands:
 //
-//	Register   requests a client number; this silo overwrites the command's owner with the client's principal
+//	Register   requests a client number (the prefix of its ids); this silo sets the command's owner to the client's principal
 //	Decision   commits a transaction
 //	Inquire    asks for the outcome of a transaction, and aborts the transaction if it has none
 //	Confirm    lets the ledger forget the client's outcomes up to a sequence number

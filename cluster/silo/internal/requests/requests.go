@@ -110,7 +110,7 @@ func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) 
 		return nil, identity.ErrStarting
 	}
 
-	if s.Policy.Asked(from) {
+	if s.Policy.Asked(from) { // Config.Authorize applies to this sender
 		if id := variablehost.Written(b); !id.IsZero() {
 			if err := s.Policy.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{Op: variablehost.Operation(b)}); err != nil {
 				return variablehost.Refused(err), nil
@@ -138,6 +138,7 @@ func (s *Server) askVariables(ctx context.Context, from actor.Peer, b []byte) ([
 // serveSnapshots is the handler of link.ServiceSnapshots, which reads the views of the dataflow. A client must be allowed to
 // read the view, or the rows of the one key that it asks for.
 func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
+	// Asked and AskedGroup decode the view's name and the key from the request.
 	if view := flowhost.Asked(b); view != "" && !from.Silo {
 		if err := s.Policy.GroupUnreadable(ctx, from, wire.Reading{View: view}, flowhost.AskedGroup(b)); err != nil {
 			return flowhost.Denied(err), nil
@@ -168,8 +169,9 @@ func (s *Server) serveNotification(from actor.Peer, payload []byte) {
 		return
 	}
 
-	// Attempt ids are not secret, so a client may send notifications only about attempts that it coordinates, and may never send a
-	// wound.
+	// Attempt ids are not secret, so a client may send notifications only about attempts that it coordinates, and may never send
+	// a wound, which aborts an attempt in favour of an older transaction (as in wound-wait locking). An attempt is one execution
+	// of a transaction.
 	if !from.Silo && s.Policy.IsOthers(from.Principal, n.Attempt.ID.Client) {
 		s.Self.Log.Debug("refused: a notice about another principal's transaction", "from", from.Addr)
 		return
@@ -177,7 +179,7 @@ func (s *Server) serveNotification(from actor.Peer, payload []byte) {
 
 	if !from.Silo && (n.Kind == link.NoticeWound || !s.Hosts.Grains.Coordinates(from.Addr, n.Attempt)) {
 		if n.Kind == link.NoticeAborted { // the attempt's call may still be on its way to this silo
-			s.Hosts.Grains.Over(from.Addr, n.Attempt)
+			s.Hosts.Grains.Over(from.Addr, n.Attempt) // record the abort
 			return
 		}
 
@@ -185,7 +187,7 @@ func (s *Server) serveNotification(from actor.Peer, payload []byte) {
 		return
 	}
 
-	s.Hosts.Told(from.Addr, n)
+	s.Hosts.Told(from.Addr, n) // dispatch the notification
 }
 
 // serveStatus is the handler of link.ServiceStatus.

@@ -26,6 +26,7 @@ func (s *Server) serveView(ctx context.Context, _ actor.Peer, payload []byte) ([
 		flags = payload[size:]
 	}
 
+	// Standing is a snapshot of this silo's lease and slots.
 	if slices.Contains(flags, link.ViewIfLeased) && !s.Membership.Standing().Leased(s.Membership.Now()) {
 		return nil, actor.Refuse("this silo has no lease: others may have a newer membership")
 	}
@@ -39,6 +40,7 @@ func (s *Server) serveView(ctx context.Context, _ actor.Peer, payload []byte) ([
 		return nil, nil
 	}
 
+	// ForClients hides the old formats of dead members that neither vote nor have a copy of the ledger.
 	return table.ForClients(s.Membership.HasCopy).Append(nil), nil
 }
 

@@ -51,8 +51,8 @@ type Config struct {
 // Restore reads the backup in a data directory, if there is one.
 type Restore struct {
 	Config
-	restoring atomic.Bool
-	seeded    []*commit.Ledger // the ledgers that the initial snapshots are written from
+	restoring       atomic.Bool
+	snapshotSources []*commit.Ledger // the ledgers that the initial snapshots are written from
 }
 
 // New returns the Restore of an incarnation. It starts nothing.
@@ -66,10 +66,10 @@ func (s *Restore) Active() bool { return s.restoring.Load() }
 
 // End marks the restore as complete once the incarnation has started.
 func (s *Restore) End() {
-	for _, l := range s.seeded {
+	for _, l := range s.snapshotSources {
 		l.Close()
 	}
-	s.seeded = nil
+	s.snapshotSources = nil
 	s.restoring.Store(false)
 }
 
@@ -127,7 +127,8 @@ func (s *Restore) Seeds(cluster string) (map[int]*consensus.Seed, error) {
 const SkippedClients, clientSpread = 1 << 40, 1 << 44
 
 // restoredLedger returns the ledger of the backup with one additional entry, which begins a new epoch and adds this restore to
-// the history. The history lets the new cluster detect that a device or a session has seen more than the backup contains.
+// the history. The history is the record in ledger 0 of its restores and its epochs, which are ranges of consecutive
+// entries. The history lets the new cluster detect that a device or a session has seen more than the backup contains.
 func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	dir := backup.Pending(s.Dir.Path)
 	manifest, err := backup.Verify(dir)
@@ -179,7 +180,7 @@ func IsPartial(m *backup.Manifest, ledger *commit.Ledger, hist history.History) 
 	record, _ := region.ReadRecord(ledger)
 
 	// The backed-up cluster may itself come from a partial backup. It records that data loss only when it is set up as a region,
-	// and the backup may have been taken before that.
+	// and the backup may have been taken before that. Founding returns the restore that the backed-up cluster was bootstrapped from.
 	inherited := hist.Founding().Partial && ledger.Region().ID.Cluster != m.Cluster
 
 	return len(m.Missing) > 0 || inherited || record.Repair.MayLackData(len(m.Silos))

@@ -14,7 +14,7 @@ import (
 // split divides the ledger of a backup among the cluster's ledgers, and returns the initial snapshot of each ledger by number.
 func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) {
 	seed := func(l *commit.Ledger) *consensus.Seed {
-		s.seeded = append(s.seeded, l)
+		s.snapshotSources = append(s.snapshotSources, l)
 		return &consensus.Seed{Position: l.Pos(), State: func(w io.Writer) error {
 			snapshot := l.Snapshot()
 			defer snapshot.Release()
@@ -30,6 +30,8 @@ func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) 
 		}
 
 		ledgerOf := s.ledgerOfStates(known)
+
+		// Part copies the states of one ledger into a new ledger. Shed then drops all copied states from ledger 0.
 		for number := 1; number <= s.Layout.Count; number++ {
 			seeds[number] = seed(ledger.Part(number, ledgerOf))
 		}
@@ -45,11 +47,13 @@ func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) 
 func (s *Restore) ledgerOfStates(known builds.Known) func(commit.StateKey) int {
 	groupings := map[string]wire.Grouping{} // taken from the backup, because a kind may exist only on other silos
 	for name := range known.Kinds {
+		// Ran returns the kind's schemas from the builds that have run. A grouping is the co-location rule of //grain:group.
 		if schemas := known.Ran(name); len(schemas) > 0 {
 			groupings[name] = schemas[0].Group
 		}
 	}
 
+	// Whole puts a grain's saved states, journals and reminders into the same ledger as its transactional state.
 	return commit.Router{Ledgers: s.Layout.Count, Whole: true, Of: func(grain wire.ID) int {
 		return s.Layout.OfSlot(view.SlotIn(grain, groupings[grain.Kind()]))
 	}}.LedgerOf

@@ -21,7 +21,8 @@ func (s *Rights) NoteStranded(ctx context.Context) error {
 // HasNotedStranded reports whether NoteStranded has written its record.
 func (s *Rights) HasNotedStranded() bool { return s.failureRecorded.Load() }
 
-// IsStranded reports whether the last handover of a store has failed.
+// IsStranded reports whether the last handover of a store has failed. The record has the last incarnation whose handover failed
+// (Stranded), and the last one whose handover succeeded (Rested).
 func (s *Rights) IsStranded(store view.SiloID) bool {
 	rec, _ := s.readRecord(ActorOf(store))
 	return rec.Stranded > rec.Rested

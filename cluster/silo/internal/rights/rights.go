@@ -32,7 +32,8 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// When a store leaves the cluster, its rights to bounded counters go to a successor. Ledger 0 records the successor permanently.
+// When a store leaves the cluster, its rights to bounded counters go to a successor. A right is the share of a counter that one
+// replica may spend without asking the others. Ledger 0 records the successor permanently.
 //
 // A partitioned silo keeps decrementing counters, and does not learn that it was removed. Nothing that other silos observe at its
 // address proves that it has stopped. Its rights are therefore withheld, unless its last incarnation has handed its writes over,
@@ -51,7 +52,7 @@ type Config struct {
 	Membership *membership.Membership
 	LedgerLog  *consensus.Group // the log of ledger 0
 	Ledger     *commit.Ledger   // ledger 0
-	Eras       *epochs.Eras
+	Eras       *epochs.Eras     // the history of ledger 0: its restores, and its epochs, of which each leader begins one
 	Leaders    *ledgers.Leaders
 	Blocks     *txnhost.Coordinator
 }
@@ -72,7 +73,7 @@ func New(c Config) *Rights {
 	return &Rights{Config: c, departureRecorded: map[string]bool{}, needed: map[crdt.Actor]struct{}{}}
 }
 
-// ActorOf returns the CRDT actor of a store. It never collides with the ledger's actor.
+// ActorOf returns the CRDT actor (the replica id) of a store. It never collides with the ledger's actor.
 func ActorOf(id view.SiloID) crdt.Actor { return crdt.Actor(xxh3.HashString(string(id))) | StoreActors }
 
 // StoreActors is the bit that is set in the actors of all stores.
@@ -152,7 +153,7 @@ func (s *Rights) checkWithheld(owner crdt.Actor) error {
 	switch {
 	case rec.Hold.Cluster == s.Self.Store.Cluster():
 		return rec.Hold
-	case s.Eras.History().Founding().From != "": // the store comes from the backup
+	case s.Eras.History().Founding().From != "": // this cluster was restored, so the store comes from the backup
 		return nil
 	}
 
@@ -367,8 +368,9 @@ func HasHandedOver(ledger *commit.Ledger, m view.Member) bool {
 	return err == nil && rec.Rested == m.Incarnation
 }
 
-// Departed returns the stores that are no longer members, and that ledger 0 may now release. The leader of ledger 0 calls it
-// periodically. With bounded counters, a store is returned only after RecordDeparture has finished, which Departed starts.
+// Departed returns the stores that are no longer members, and that ledger 0 may now release, which means that it stops keeping
+// changes of variables for them. The leader of ledger 0 calls it periodically. With bounded counters, a store is returned only
+// after RecordDeparture has finished, which Departed starts.
 func (s *Rights) Departed() (stores []string) {
 	members, _ := s.LedgerLog.Members()
 	departed := slices.DeleteFunc(s.Ledger.Silos(), func(store string) bool {

@@ -12,8 +12,9 @@ import (
 )
 
 // Withhold makes a cluster that is recovered after the loss of stores withhold the rights of the stores that were lost, and the
-// rights that the old cluster was withholding. A restore alone would free them. lost maps each lost store to its address. The
-// ledger must not be applying a log yet.
+// rights that the old cluster was withholding. A right is the share of a bounded counter that one store may spend. A restore
+// alone would free those rights for other stores. lost maps each lost store to its address. The ledger must not be applying a log
+// yet.
 func Withhold(ledger *commit.Ledger, oldCluster, newCluster string, lost map[view.SiloID]string) error {
 	withheld, err := withheldBy(ledger, oldCluster)
 	if err != nil {
@@ -41,7 +42,7 @@ func Withhold(ledger *commit.Ledger, oldCluster, newCluster string, lost map[vie
 	for _, actor := range actors {
 		entry := withheld[actor]
 		entry.Cluster = newCluster
-		put(recordKey(actor), record{Hold: entry})
+		put(recordKey(actor), record{Hold: entry}) // Hold marks the rights as withheld
 	}
 
 	slices.SortFunc(decision.Reads, func(a, b commit.Read) int { return a.Key.Compare(b.Key) })

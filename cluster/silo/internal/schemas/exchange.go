@@ -22,7 +22,7 @@ import (
 // ExchangeConfig holds the dependencies of an [Exchange].
 type ExchangeConfig struct {
 	Self    *identity.Self
-	Judge   *Judge
+	Judge   *Judge      // the schema compatibility checker
 	Serving func() bool // called only after the incarnation has registered in the record
 }
 
@@ -62,7 +62,7 @@ func (s *Exchange) Serve(_ context.Context, payload []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	known, file := s.Judge.Kept()
+	known, file := s.Judge.Kept() // this silo's copy, and its encoding
 	answer := copyAnswer{Serial: known.Serial, Sum: xxh3.Hash(file), Size: len(file)}
 	if s.Judge.registered.Load() && s.Serving() {
 		answer.Serves = s.Self.ID
@@ -120,8 +120,8 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 			defer mu.Unlock()
 
 			// Take the newest copy. Among equal copies, prefer that of a serving silo. Only such a copy is current, meaning that
-			// it knows the progress of the backfills. An answer without a page means that the other silo has the same copy as
-			// this one.
+			// it knows the progress of the backfills, which convert stored values to new versions. An answer without a page means
+			// that the other silo has the same copy as this one.
 			answers[i] = a
 			if a.Serial > known.Serial || a.Serial == known.Serial && a.Serves != "" {
 				isCurrent = a.Serves != ""

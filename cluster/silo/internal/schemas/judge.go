@@ -126,10 +126,12 @@ func (s *Judge) Ran(kind string) []schema.Kind {
 	return all
 }
 
-// check returns an error if the build is incompatible with known. isCurrent means that known has the progress of each backfill.
-// Otherwise a removed migration is left to a later check.
+// check returns an error if the build is incompatible with known. isCurrent means that known has the progress of each backfill,
+// the background conversion of stored values to a new version. Otherwise a removed migration is left to a later check.
 func (s *Judge) check(known builds.Known, isCurrent bool) error {
 	s.checkedSerial.Store(max(s.checkedSerial.Load(), known.Serial))
+
+	// Known.Judge compares the build with every schema that has run. Refused lists the incompatible differences.
 	refused := known.Judge(s.Build, s.AcceptSchemas).Refused
 
 	// others are the differences that no backfill can fix. They cause the build to be refused even if known is not current.
@@ -222,8 +224,8 @@ func (s *Judge) saveCopy(known builds.Known) error {
 
 // NoteWrites is called with the writes of each transaction that ledger 0 commits, and with nil after the ledger has restored a
 // snapshot. The ledger is locked during the call, so NoteWrites only sets signals: recordWritten for ByLedger, and changed for
-// Record.Tend. Tend decodes all schemas each time it wakes, so changed is signalled only for data that is part of the copy: the
-// record of builds, and the progress of the backfills.
+// the background loop Record.Tend. Tend decodes all schemas each time it wakes, so changed is signalled only for data that is
+// part of the copy: the record of builds, and the progress of the backfills.
 func (s *Judge) NoteWrites(writes []commit.Write) {
 	for i := range writes {
 		switch key := &writes[i].Key; {
@@ -266,6 +268,7 @@ func (s *Judge) ByLedger(ledger *commit.Ledger) error {
 // checkAlongside returns an error if this build writes data that the build of one of the given stores cannot read.
 func (s *Judge) checkAlongside(ownStore *consensus.Store, known builds.Known, t *view.Table, stores []view.SiloID) error {
 	for _, id := range stores {
+		// Beside returns the reasons why this build cannot run alongside the last build of that store.
 		if differences := known.Beside(id, t, s.Build, s.AcceptSchemas); len(differences) > 0 {
 			m, _ := t.Member(id)
 			e := newIncompatibilityError(differences, adviceMixedBuilds)

@@ -35,7 +35,7 @@ type RecordConfig struct {
 	Self      *identity.Self
 	Life      *lifetime.Life
 	Health    *health.Health
-	Judge     *Judge
+	Judge     *Judge         // the schema compatibility checker
 	Ledger    *commit.Ledger // ledger 0
 	Leaders   *ledgers.Leaders
 	Variables *variablehost.Host
@@ -91,7 +91,7 @@ func (s *Record) Enter(ctx context.Context) error {
 
 		select {
 		case <-time.After(registerRetryDelay):
-		case <-s.Self.Dismissed():
+		case <-s.Self.Dismissed(): // the store has been permanently removed, or is an outdated copy
 			return fmt.Errorf("silo: %w", s.Self.Dismissal())
 		case <-ctx.Done():
 			if conflict != nil {
@@ -146,12 +146,14 @@ func (s *Record) tryToRegister(ctx context.Context, pastDeadline bool) error {
 
 	t := s.Self.Views.Current()
 	stores := s.Ledger.Silos()
+
+	// Regroups finds the kinds whose //grain:group differs between this build and the members.
 	if differences := s.Judge.Build.Regroups(t); len(differences) > 0 {
 		return newIncompatibilityError(differences, adviceRegroup)
 	}
 
-	// Silos of earlier releases are registered in a separate write, which persists even if this build is refused. ErrStale then
-	// makes Enter retry immediately.
+	// Notice adds the silos of earlier releases to the record. They are registered in a separate write, which persists even if
+	// this build is refused. ErrStale then makes Enter retry immediately.
 	if next, changed := known.Notice(t, stores); changed {
 		return cmp.Or(s.writeRecord(ctx, version, next), txnhost.ErrStale)
 	}
@@ -303,6 +305,7 @@ func (s *Record) followRecord() error {
 		return err
 	}
 
+	// Known.Judge compares the build with every schema that has run. Refused lists the incompatible differences.
 	refused := known.Judge(s.Judge.Build, s.Judge.AcceptSchemas).Refused
 	tooNew := slices.DeleteFunc(refused, func(d schema.Difference) bool {
 		// An administrator who has accepted the kind has thereby also removed this build's schema from the record.

@@ -28,6 +28,8 @@ func processTimestamps(state wire.Object, op []byte, s *crdt.Stamps) ([]byte, er
 	if !ok {
 		return op, nil
 	}
+
+	// With Stamps set, Admit only reads or changes timestamps. That mode requires Handed, the flag of a device's push.
 	return o.Admit(op, &crdt.Admission{Handed: true, Stamps: s})
 }
 
@@ -55,7 +57,7 @@ func restampPreparedOps(lattice wire.Lattice, preparedOps [][]byte, at int64) (e
 			return err
 		}
 
-		// Each simulated effect uses its own actor, which no replica has, so that the dots of two deltas differ.
+		// Each simulated effect uses its own actor (replica id), which no replica has, so that the dots of two deltas differ.
 		delta, _, err := lattice.Effect(crdt.FirstOverlay+crdt.Actor(i), nil, preparedOp)
 		if err == nil && len(delta) > 0 {
 			_, err = later.Join(delta)

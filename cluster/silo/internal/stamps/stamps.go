@@ -24,6 +24,8 @@ func Amend(kinds map[string]wire.Kind, ledger *commit.Ledger) func(entries [][]b
 		return nil
 	}
 
+	// PreviewOf classifies an entry. Late is set for a transaction's operations on global variables, which observe all earlier
+	// commits.
 	isTransaction := func(entry []byte) bool { return commit.PreviewOf(entry, global).Late }
 	return func(entries [][]byte, first int) bool {
 		if !slices.ContainsFunc(entries[first:], isTransaction) {
@@ -61,6 +63,7 @@ func (b *batch) unappliedFor(variable wire.ID) *unapplied {
 // amend rewrites the transactions in the entries from index first onwards, and reports whether there was one.
 func (b *batch) amend(entries [][]byte, first int) (changed bool) {
 	for i, entry := range entries {
+		// Skip an entry that has neither writes of other regions (Imports) nor operations on global variables (Operates).
 		if p := commit.PreviewOf(entry, b.global); !p.Imports && !p.Operates {
 			continue
 		}
@@ -73,7 +76,8 @@ func (b *batch) amend(entries [][]byte, first int) (changed bool) {
 				continue
 			}
 
-			// An operation that cannot be read stays as it is. The ledger refuses it, and reports the reason to its sender.
+			// ShareOf returns the part of a transaction that the command carries. An operation that cannot be read stays as it
+			// is. The ledger refuses it, and reports the reason to its sender.
 			d := commit.ShareOf(c)
 			if stamped, err := b.stamp(d.Ops, i >= first && d.Late); stamped && err == nil {
 				rewritten = true

@@ -71,7 +71,7 @@ func (d *Deletions) Possible() error {
 	if _, ok := d.owner.Events.(stream.Deleter); !ok {
 		return fmt.Errorf("the log of Config.Streams cannot delete events. Make it a stream.Deleter: %w", wire.ErrUnsupported)
 	}
-	if !d.owner.progressRecords.Blocks.Deletes() {
+	if !d.owner.progressRecords.Blocks.Deletes() { // Deletes reports whether all silos support deletion
 		return fmt.Errorf("a silo has a release that cannot delete events. Finish the upgrade: %w", wire.ErrUnsupported)
 	}
 
@@ -116,6 +116,7 @@ func (d *Deletions) askAllWithRetry(ctx context.Context, request records.DeleteE
 		}
 
 		if !backoff.Sleep(ctx, backoff.Doubled(50*time.Millisecond, attempt, time.Second)) {
+			// WithoutFate removes the cause's own statement about whether a call was executed.
 			return fmt.Errorf("%s. See siloctl status, and delete again: %w", wire.WithoutFate(cause.Error()), ctx.Err())
 		}
 	}
@@ -190,7 +191,7 @@ func (d *Deletions) Answer(ctx context.Context, request records.DeleteEvents) (a
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout-time.Second) // time out first, so that the requester learns the cause
 	defer cancel()
 
-	topic := wire.NewID(request.Topic.Kind, string(request.Topic.Key))
+	topic := wire.NewID(request.Topic.Kind, string(request.Topic.Key)) // a stream together with one key
 	server, isEmbedded := d.owner.Events.(embeddedDeleter)
 	if request.Done {
 		d.notifyWatchers(topic, request.UpTo)
@@ -200,7 +201,8 @@ func (d *Deletions) Answer(ctx context.Context, request records.DeleteEvents) (a
 			}
 		}
 
-		return nil, d.withDeadLetterLock(ctx, func() error { return d.deadLetters().Settle(ctx) }) // a dead letter may still be in flight
+		// The write of a dead letter may still be in flight after an error. Settle waits until it has committed, or can no longer commit.
+		return nil, d.withDeadLetterLock(ctx, func() error { return d.deadLetters().Settle(ctx) })
 	}
 
 	for _, r := range d.ledgers.All() {

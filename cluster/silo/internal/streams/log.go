@@ -82,10 +82,10 @@ func (s *Streams) newEventService(d *Deletions) *eventService {
 	return e
 }
 
-// PinPart delays the move of a partition's slot to another silo until release is called. leave is called when the slot is sealed
-// for a move.
+// PinPart delays the move of a partition's slot to another silo until release is called. leave is called when this silo stops
+// serving the slot so that it can move. busy reports whether a call is in flight.
 func (s *eventService) PinPart(part wire.ID, leave func(), busy func() bool) (release func()) {
-	g, _ := s.owner.Membership.Standing().Holds(part)
+	g, _ := s.owner.Membership.Standing().Holds(part) // the partition's slot, with its fencing token
 	return s.owner.Pin(g, leave, busy)
 }
 
@@ -206,6 +206,8 @@ func (s *eventService) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wi
 
 	return func(yield func(wire.Event, error) bool) { // an application's own provider may not report its last position
 		q.Marks = false
+
+		// MarkPassed is a watermark: the query has no more events up to its position.
 		if yield(wire.Event{Position: wire.NoEvent, Mark: wire.MarkPassed}, nil) {
 			s.EventLog.Read(ctx, q)(yield)
 		}
@@ -218,7 +220,7 @@ func (s *eventService) MaxMessage() int { return s.owner.MaxMessage }
 // Subscriptions implements wire.EventService.
 func (s *eventService) Subscriptions() *wire.Subscriptions { return &s.subscriptions }
 
-// Notes implements wire.EventService.
+// Notes implements wire.EventService. It returns the storage for the progress of subscriptions.
 func (s *eventService) Notes() wire.EventNotes { return s.owner.progressRecords }
 
 // Life implements wire.EventService.

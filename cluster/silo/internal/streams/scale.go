@@ -30,8 +30,9 @@ func (s *Streams) followSilos() {
 	}
 }
 
-// siloStates returns the stores whose silos are running and are not leaving, and those that have departed. It returns none before
-// view.CausalFormat, because silos of release 0.5 do not understand the retirement of a departed silo's server.
+// siloStates returns the stores whose silos are running and are not leaving, and those that have departed: their silos have
+// handed their variables over, and stayed away for longer than a restart takes. It returns none before view.CausalFormat, because
+// silos of release 0.5 do not support removing a departed silo's server.
 func (s *Streams) siloStates() (staying, departed []string) {
 	if !s.Membership.IsServing() || s.Membership.Format() < view.CausalFormat {
 		return nil, nil

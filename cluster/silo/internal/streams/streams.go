@@ -33,7 +33,8 @@ type Config struct {
 	LedgerLog  *consensus.Group                 // the log of ledger 0
 	Invalid    func(field, reason string) error // creates a *silo.ConfigError
 	Provider   wire.EventProvider               // nil if the silo keeps no events
-	// Pin delays the move of a slot until release is called. Package hosts sets it.
+	// Pin delays the move of a slot until release is called: see eventService.PinPart. A Grant is a slot with its fencing token.
+	// Package hosts sets it.
 	Pin func(g view.Grant, leave func(), busy func() bool) (release func())
 	// LostSilo reports whether a grain has lost the silo that hosted it in the earlier view "before". Package hosts sets it.
 	LostSilo func(ctx context.Context, id wire.ID, before *view.Table) bool

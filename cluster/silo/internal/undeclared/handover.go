@@ -15,7 +15,8 @@ import (
 
 // HandOver transfers each undeclared variable of a leaving silo to the first active silo in the variable's order of preferred
 // replicas (view.Table.Replicas), since all of its replicas may be leaving too. It does the same for the variables that only this
-// silo's build still declares. It retries until ctx ends.
+// silo's build still declares. A variable is undeclared if this silo's build lacks it. It is sent as fragments, which are its
+// stored states and deltas. HandOver retries until ctx ends.
 func (s *Offers) HandOver(ctx context.Context) error {
 	for delay := minBackoff; ; delay = backoff.Next(delay, maxBackoff) {
 		err := s.offerToActiveSilos(ctx)
@@ -34,7 +35,7 @@ type pendingOffer struct {
 func (s *Offers) offerToActiveSilos(ctx context.Context) error {
 	table := s.Self.Views.Current()
 	isReceiver := func(m view.Member) bool { return m.State == view.Active && m.ID != s.Self.ID }
-	if table == nil || !slices.ContainsFunc(table.Keepers(), isReceiver) {
+	if table == nil || !slices.ContainsFunc(table.Keepers(), isReceiver) { // Keepers are the members that store variables
 		return nil // the whole cluster is stopping
 	}
 
@@ -60,6 +61,7 @@ func (s *Offers) offerToActiveSilos(ctx context.Context) error {
 		return s.offer(ctx, dest, batch.records)
 	}
 
+	// Dropped visits the variables that this build declares, but no active silo does.
 	err := errors.Join(s.Variables.Undeclared(add), s.Variables.Dropped(maxOfferBytes, add))
 	for dest, batch := range pending {
 		err = errors.Join(err, s.offer(ctx, dest, batch.records))

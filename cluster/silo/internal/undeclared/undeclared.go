@@ -117,7 +117,7 @@ func (s *Offers) offerAll(ctx context.Context) (err error) {
 		s.offered = map[view.Run]bool{}
 	}
 
-	for _, m := range t.Keepers() {
+	for _, m := range t.Keepers() { // the members that store variables
 		if m.ID == s.Self.ID || m.State != view.Active || s.offered[m.Run] {
 			continue
 		}
@@ -223,7 +223,7 @@ func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err 
 		default:
 			if r.ID != last {
 				last = r.ID
-				localHashes, err = s.Variables.Pieces(r.ID)
+				localHashes, err = s.Variables.Pieces(r.ID) // the hashes of the variable's stored fragments
 			}
 
 			wanted = append(wanted, 1)
@@ -238,8 +238,8 @@ func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err 
 	}
 }
 
-// KeepOwed stores the changes of undeclared variables that a ledger snapshot still keeps for silos, because the ledger soon
-// forgets them. The FSM of ledger 0 calls it after restoring a snapshot.
+// KeepOwed stores the changes of undeclared variables that a ledger snapshot still keeps for silos that have not confirmed them
+// (owed changes, in the API), because the ledger soon forgets them. The FSM of ledger 0 calls it after restoring a snapshot.
 func (s *Offers) KeepOwed() error {
 	stored := false
 	err := s.Ledger.EachOwed(0, func(d commit.Delta) error {

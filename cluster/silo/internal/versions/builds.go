@@ -21,7 +21,7 @@ import (
 
 // Every silo applies a transaction's entry independently, so transactions may change a variable only once the builds of all silos
 // have that variable. Each member lists short hashes of its variables' names in its metadata (view.Member.Versions), and Builds
-// compares these lists.
+// compares these lists. A kind is the declared name of a grain type, a variable, a view or a process.
 
 const (
 	// variablePairPrefix is the prefix of the numbered name-value pairs that list a member's variables.
@@ -224,7 +224,7 @@ func (s *Builds) Anywhere(kind string) bool {
 }
 
 // MayChange returns nil if transactions may change a variable now. The ledger would apply a premature write to a global variable
-// as a local write, and the variable could then never become global.
+// (one that linked regions share) as a local write, and the variable could then never become global.
 func (s *Builds) MayChange(kind string) error {
 	err := s.Everywhere(kind)
 	if k := s.Kinds[kind].Variable(); err != nil || k == nil || !k.Global {

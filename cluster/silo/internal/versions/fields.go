@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Only a build that has a field of a struct of lattices can apply a change to that field. So the ledger accepts such a change
-// only when all silos have the field. Members list their fields in their metadata (view.Member.Versions). Nothing is known about
-// members that list none.
+// A struct of lattices is a variable whose fields are each a CRDT (a lattice). A path identifies such a field by its field
+// numbers. Only a build that has a field can apply a change to it. So the ledger accepts such a change only when all silos have
+// the field. Members list their fields in their metadata (view.Member.Versions). Nothing is known about members that list none.
 
 const (
 	// fieldPairPrefix is the prefix of the numbered name-value pairs that list a member's fields.

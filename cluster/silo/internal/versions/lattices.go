@@ -12,8 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Package commit does not know the types of variables. LedgerConfig gives it functions that apply an operation with this
-// build's lattices. The ledger calls them as it applies its log. A variable or a field that the build lacks yields a
+// Package commit does not know the types of variables. LedgerConfig gives it functions that apply an operation with this build's
+// lattices (CRDT types). The ledger calls them as it applies its log. A variable or a field that the build lacks yields a
 // *commit.Unknown, which halts the ledger.
 //
 // An effect turns an operation into a delta. It must be deterministic, because each replica of the ledger computes it. own is the

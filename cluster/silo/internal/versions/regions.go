@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file compares the builds of this cluster with those of the linked regions. Ledger 0 stores the last Profile of each
-// region, so the answers are the same on all silos, and survive a network partition and a restart. Package regions transmits the
-// profiles, and writes those records. A region that has been removed does not count. Nothing is known about a region that runs
-// release 0.4.
+// This file compares the builds of this cluster with those of the linked regions. A Profile describes a region's global variables
+// and their schemas. Ledger 0 stores the last Profile of each region, so the answers are the same on all silos, and survive a
+// network partition and a restart. Package regions transmits the profiles, and writes those records. A region that has been
+// removed does not count. Nothing is known about a region that runs release 0.4.
 
 // regionCache is what Builds has derived from one state of the ledger's records (schemas and profiles) and one version of the
 // membership. It is immutable.
@@ -193,7 +193,7 @@ func (s *Builds) NewConflicts(known builds.Known, b builds.Build) (added []schem
 }
 
 // declaredBy returns Profile.Declared of a region, or nil if that is not known. After siloctl relink-region, the stored profile
-// may be that of another cluster.
+// may be that of another cluster. Founder is the id of the cluster that bootstrapped a region.
 func (c *regionCache) declaredBy(other commit.LinkedRegion) map[string][]string {
 	if p := c.others[other.ID.Name]; p.ID.Founder == other.ID.Founder {
 		return p.Declared

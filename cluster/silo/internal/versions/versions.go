@@ -46,14 +46,15 @@ const FormatOfGroups = 6
 // FormatOfCheckpoints is the format from which the snapshots of ledgers may have files.
 const FormatOfCheckpoints = 6
 
-// FormatOfTrials is the format from which builds record which writes their variables depend on: see Trial in package epochs.
+// FormatOfTrials is the format from which builds record which writes their variables depend on, so that an outdated copy of a
+// data directory can be detected: see Trial in package epochs.
 const FormatOfTrials = 7
 
 // FormatOfRests is the format from which builds pause slots before they move them to balance load.
 const FormatOfRests = 7
 
-// HasEarlierRelease reports whether the last incarnation of a live or voting member ran a release before 0.3. Such an incarnation
-// has stopped, but its release may be started on the data directories again.
+// HasEarlierRelease reports whether the last incarnation of a live or voting member ran a release before 0.3, which does not
+// advertise builds.Shown. Such an incarnation has stopped, but its release may be started on the data directories again.
 func HasEarlierRelease(t *view.Table) bool {
 	return slices.ContainsFunc(t.Members, func(m view.Member) bool {
 		return (m.Alive() || m.Voter) && !slices.Contains(m.Versions, builds.Shown)
