@@ -16,7 +16,7 @@ func (e *Engine) DeleteAccount(ctx context.Context, principal string) error {
 	return e.Accounts.DeleteAccount(ctx, principal)
 }
 
-// DeleteAccount implements wire.AccountDeleter.
+// DeleteAccount implements wire.AccountDeleter. The Door is the entry point in front of the Engine, and forwards the call to it.
 func (d *Door) DeleteAccount(ctx context.Context, principal string) error {
 	e, err := d.enter()
 	if err != nil {

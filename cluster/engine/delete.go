@@ -7,7 +7,8 @@ import (
 )
 
 // This file handles the deletion of variables. Only a silo has a Deleter. Without one, the Engine passes nil to the functions of
-// package wire, which then return the error for a place that cannot delete.
+// package wire, which then return the error for a place that cannot delete. The Door is the entry point in front of the Engine, and
+// forwards each call to it.
 
 // DeleteVariable implements wire.VariableDeleter.
 func (e *Engine) DeleteVariable(ctx context.Context, variable wire.ID) error {

@@ -19,8 +19,8 @@ import (
 
 // This file defines the Engine, and its entry point, the Door. Both run on the goroutine of the application's code. Outside a
 // transaction, the Engine forwards a read or a change of a variable directly. Inside a transaction, a change becomes an operation
-// of the transaction's link.Branch, and a read sees the transaction's earlier changes. transaction_reads.go handles validated
-// reads, latest.go the reads that must include all earlier commits, and keys.go the keys of a family.
+// of the transaction's current attempt (link.Branch), and a read sees the transaction's earlier changes. transaction_reads.go
+// handles validated reads, latest.go the reads that must include all earlier commits, and keys.go the keys of a family.
 
 // Variables is the component of a silo or a client that serves variables. On a silo, it is the host of the replicas.
 type Variables interface {
@@ -100,6 +100,7 @@ func (e *Engine) call(ctx context.Context, target wire.ID, c wire.Invocation) er
 		return e.Route(ctx, target, c, wire.BlockID{}, false)
 	}
 
+	// Resolve returns the id of the earlier call that ctx asks to retry, or zero for a new call.
 	callID, err := e.retries.Resolve(ctx, e, target, c)
 	if err != nil {
 		return err
@@ -118,11 +119,15 @@ func (e *Engine) call(ctx context.Context, target wire.ID, c wire.Invocation) er
 
 	err = e.Route(calling.WithID(ctx, traits, callID), target, c, callID, retry)
 	if innerCallErr, ok := err.(*grainhost.PartError); ok { // a grain's method has made this call, as a part of its own call
+		// PartFailed keeps an id in the error from being used for a retry. Settle releases callID, so that the ledger may forget
+		// its outcome, unless the error tells the application to query it.
 		e.retries.PartFailed(innerCallErr.Err)
 		earlier.Settle(e.Blocks, callID, innerCallErr.Err)
 		return innerCallErr.Err
 	}
 
+	// Judge turns a "not executed" error into wire.ErrUnknown if an earlier attempt may have run. Settle remembers the id in the
+	// error for a later retry, or else releases callID.
 	err = earlier.Judge(err, target, c, callID)
 	return e.retries.Settle(ctx, e, e.Blocks, earlier, target, c, callID, err)
 }
@@ -140,7 +145,7 @@ func (e *Engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 	}
 	operation, err := e.Prepare(ctx, variable, op)
 	if err == nil {
-		err = branch.Operate(operation)
+		err = branch.Operate(operation) // records it in the transaction
 	}
 	return branch.End(err)
 }

@@ -10,7 +10,8 @@ import (
 
 // Some writes begin with a read that decides what they write, as the update of a struct in a collection does. In a transaction,
 // such a read must include all earlier commits, or the write could be overridden by one of those commits. The engine recognizes
-// the read by its wire.Question (see wire.QuestionOf), so WebSocket clients and devices need not mark it.
+// the read by its wire.Question, the request for a part of the state (see wire.QuestionOf), so WebSocket clients and devices need
+// not mark it.
 
 // latestLattice is a wire.Lattice some of whose writes begin with a read that must include all earlier commits.
 type latestLattice interface {
@@ -43,7 +44,7 @@ func (e *Engine) readLatest(ctx context.Context, branch *link.Branch, variable w
 
 	abort := func(cause error) error {
 		err := fmt.Errorf("variable %v: waiting for earlier commits: %s: %w", variable, wire.WithoutFate(cause.Error()), wire.ErrAborted)
-		branch.Doom(err)
+		branch.Doom(err) // marks the attempt as rollback-only
 		return err
 	}
 

@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// An observer is an object that receives one-way calls from grains. Observe registers its handler (wire.Hear), and Tell sends it
+// one call (wire.Told). The Door is the entry point in front of the Engine.
+
 // Observe implements wire.ObserverHost.
 func (e *Engine) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	return e.Observers.Observe(handler)

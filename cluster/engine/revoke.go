@@ -16,7 +16,7 @@ func (e *Engine) Revoke(ctx context.Context, principal string) error {
 	return e.Revoker.Revoke(ctx, principal)
 }
 
-// Revoke implements wire.Revoker.
+// Revoke implements wire.Revoker. The Door is the entry point in front of the Engine, and forwards the call to it.
 func (d *Door) Revoke(ctx context.Context, principal string) error {
 	e, err := d.enter()
 	if err != nil {

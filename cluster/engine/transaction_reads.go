@@ -20,7 +20,8 @@ func (errNoTransaction) Error() string {
 }
 func (errNoTransaction) Is(target error) bool { return target == wire.ErrNoBlock }
 
-// needsValidation reports whether a read of a variable takes part in the conflict check. branch is nil outside transactions.
+// needsValidation reports whether a read of a variable takes part in the conflict check. branch is the transaction's current
+// attempt, or nil outside transactions.
 func needsValidation(ctx context.Context, branch *link.Branch) (bool, error) {
 	switch {
 	case branch != nil && branch.IsClosed():

@@ -77,7 +77,8 @@ func (d *deviceSession) recordChanges(changes []commit.Change, result commit.Han
 }
 
 // resultOfChange returns the log's result and reason for one change of a push. answer is the ledger's answer for the change's
-// sequence, or nil. "Postponed" means that the device has to resend the change.
+// sequence (the device's numbered changes of that variable), or nil. Its Receipt has the number of changes that the ledger has
+// processed, and the refusals among them. "Postponed" means that the device has to resend the change.
 func resultOfChange(c *commit.Change, answer *commit.Answered) (result, reason string) {
 	if answer == nil {
 		return "Postponed", ""

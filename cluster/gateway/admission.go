@@ -17,8 +17,8 @@ import (
 // one address or one principal cannot lock the others out.
 
 // pendingConns holds the connections that have no session yet. When it is full, a new connection evicts the one that has waited
-// longest, because an honest node sends its hello within a round trip. A remote host that occupies half of the capacity evicts
-// its own oldest connection instead.
+// longest, because an honest node (a client or a device) sends its hello, its first message, within a round trip. A remote host
+// that occupies half of the capacity evicts its own oldest connection instead.
 type pendingConns struct {
 	capacity int
 

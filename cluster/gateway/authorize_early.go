@@ -18,7 +18,8 @@ import (
 // An early check (wire.Asked.Early) considers only the sender, without the body. Its refusal counts only if no rule tried to read
 // the body. A request that passes is authorized again as a whole.
 
-// mayAccess asks the rules and hooks of this silo. It returns nil, a refusal, or an error that means that they could not decide.
+// mayAccess asks the rules and authorization hooks of this silo. It returns nil, a refusal, or an error that means that they could
+// not decide.
 func (g *Guest) mayAccess(ctx context.Context, access wire.Access, asked *wire.Asked) error {
 	if g.Authorize == nil {
 		return nil
@@ -53,7 +54,7 @@ func (c *client) mayCall(ctx context.Context, r *protocol.Request, early bool) e
 	}
 
 	called := kind.Grain().Method(r.Method.Number)
-	name, err := kind.Grain().Subject(called, r.Body)
+	name, err := kind.Grain().Subject(called, r.Body) // the method name under which the call is authorized
 	if err != nil {
 		return nil
 	}

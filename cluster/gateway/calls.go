@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// call routes a node's call to the silo that has the grain, marked as relayed for the node's principal. That silo asks
-// Authorize, because it knows the method. guardedCall has already run this silo's own checks.
+// call routes the call of a node (a client or a device) to the silo that has the grain, marked as relayed for the node's principal.
+// That silo asks Authorize, because it knows the method. guardedCall has already run this silo's own checks.
 func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	// In is the transaction's attempt, or nil outside of transactions. Written lets the hooks of the grain's silo see the node's
 	// own writes.
@@ -34,7 +34,7 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	}
 
 	// A call outside of transactions may have an id, so that it commits only once if it is retried. The id must belong to the
-	// principal.
+	// principal. Root is that id, and Answered the sequence number up to which the ledger may forget the outcomes of earlier calls.
 	if options.In == nil && r.ID.Client != 0 {
 		if err := c.silo.MayUse(ctx, c.node.Principal, r.ID.Client); errors.Is(err, wire.ErrDenied) {
 			return refuse(wire.ErrDenied, reasonOf(err))

@@ -22,7 +22,7 @@ import (
 func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.Reply {
 	kind := c.silo.Kinds[r.To.Kind()]
 	if k := kind.Grain(); k != nil {
-		if err := k.Closed(r.Method.Number, r.Body); err != nil {
+		if err := k.Closed(r.Method.Number, r.Body); err != nil { // Closed refuses the methods that only silos may call.
 			return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrDenied, Detail: err.Error()}}
 		}
 

@@ -81,7 +81,8 @@ func (g *Guest) renewClaims(current *wire.Claims, shared bool) error {
 	return nil
 }
 
-// mayDecide is Silo.MayDecide for the node. Hooks find its claims in the context.
+// mayDecide returns an error if the node (a client or a device) may not commit the writes of d. It calls Silo.MayDecide with the
+// node's claims in the context, where authorization hooks find them.
 func (c *client) mayDecide(ctx context.Context, d commit.Decision) error {
 	return c.silo.MayDecide(wire.Asking(ctx, &wire.Asked{Claims: c.node.claims.Load()}), c.node.Principal, d)
 }

@@ -8,9 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A hook reads variables at the nearest replica, which may lack the latest write. That matters if the node has just changed a
-// variable that gives it a permission, or if a recheck has just revoked a permission. So the silo remembers such variables for a
-// while, and hookContext tells package guard to read them at all replicas. That is called a fresh read.
+// An authorization hook reads variables at the nearest replica, which may lack the latest write. That matters if the node (a client
+// or a device) has just changed a variable that gives it a permission, or if a recheck (Silo.Recheck, which makes the silo
+// authorize a variable or a view again) has just revoked a permission. So the silo remembers such variables for a while, and
+// hookContext tells package guard to read them at all replicas. That is called a fresh read.
 
 // freshReadTime is the minimum time for which hooks read a variable at all replicas after the session has changed it. By then a
 // write has propagated. If it has not, package guard still repeats a refused check with fresh reads.

@@ -22,8 +22,8 @@ import (
 
 // Friends are devices of different principals that exchange variables without a silo. They ask a silo for grants (signed rights),
 // for signed states of variables (friend.Statement), and to push each other's changes. friend.Notary implements the silo's side
-// of that protocol. For each request, serveFriends gives the Notary a friendRequest, through which it reaches the hooks, the
-// replicas and the ledger. The methods for pushes are in friends_push.go.
+// of that protocol. For each request, serveFriends gives the Notary a friendRequest, through which it reaches the authorization
+// hooks, the replicas and the ledger. The methods for pushes are in friends_push.go.
 //
 // A request has Scopes, Wants and Units. A scope is a variable or a prefix for which the device wants a grant. Wants lists the
 // variables whose signed states it asks for. A unit is a friend's signed change or group. A friend.Refusal is final. After any
@@ -59,7 +59,7 @@ type FriendsConfig struct {
 	Cluster string
 	Ledger  *commit.Ledger
 	Logger  *slog.Logger
-	Tally   *friend.Tally
+	Tally   *friend.Tally // collects metrics and health warnings
 	Logins  *logins.Registry
 	// Office catches up with the ledger, and returns the cluster's signing key and its revocation list for grants.
 	Office func(context.Context) (grant.Signer, grant.Bulletin, error)
@@ -67,6 +67,7 @@ type FriendsConfig struct {
 	// position.
 	CatchUp func(context.Context) error
 	Applied func(ctx context.Context, position uint64) error
+	// Lineage describes the ledger's history up to a position, so that devices can detect that the cluster was rolled back.
 	Lineage func(position uint64) grant.Lineage
 }
 
@@ -114,7 +115,7 @@ func (d *deviceSession) serveFriends(ctx context.Context, b []byte) ([]byte, err
 
 	if err == nil && len(r.Units) > 0 {
 		err = config.Ledger.Halted()
-		if err != nil { // receipts may have been missing
+		if err != nil { // the replica has stopped applying entries, so its receipts (records of processed changes) may have been missing
 			answer = friend.Answer{}
 		}
 	}
@@ -129,7 +130,7 @@ func (d *deviceSession) serveFriends(ctx context.Context, b []byte) ([]byte, err
 	}
 
 	if grouped, _ := d.holds.advanceCut(); grouped != "" && len(r.Wants) > 0 {
-		d.sendCut() // the device accepts no signed state that is ahead of its cut (holds_cut.go)
+		d.sendCut() // the device accepts no signed state that is ahead of its cut, the position up to which it has all groups (holds_cut.go)
 	}
 
 	return answer.Append(nil), err
@@ -168,8 +169,8 @@ func (o *friendRequest) Grouped() string {
 	return string(kinds)
 }
 
-// Receipts returns the ledger's receipts for the variable that tag, a hash of its name, stands for. It charges the work to the
-// principal's quota.
+// Receipts returns the ledger's receipts, its records of the devices' processed changes, for the variable that tag, a hash of its
+// name, stands for. It charges the work to the principal's quota.
 func (o *friendRequest) Receipts(tag commit.Tag) []commit.Owned {
 	all := o.config.Ledger.Receipts(tag)
 	o.node.sessionQuota.chargeValidation(len(all))
@@ -252,7 +253,8 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 }
 
 // State returns a variable that the device may read, as of a position of the ledger or later. It also returns the encoded
-// history markers (device.Mark) of that state: first the ledger's, then those of the silos whose replicas supplied the state.
+// history markers (device.Mark) of that state, by which a device detects a rollback: first the ledger's, then those of the silos
+// whose replicas supplied the state.
 func (o *friendRequest) State(id wire.ID, position uint64) (state, encodedMarkers []byte, err error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTimeout)
 	defer cancel()
@@ -274,7 +276,7 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, encodedMarker
 	defer func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		// Reading registers an interest in the variable. End it, unless a device holds the variable.
+		// Reading subscribes the silo to the variable's changes. Unsubscribe, unless a device holds the variable.
 		h.dropUnheld(id)
 	}()
 
@@ -305,7 +307,8 @@ func (o *friendRequest) Advance(id wire.ID, state, encodedMarkers []byte, deltas
 	return state, markers.Append(nil), err
 }
 
-// readState reads the full state of a variable at the replica whose changes the device receives.
+// readState reads the full state of a variable at the replica whose changes the device receives. Interests.Lacks returns what a
+// given copy lacks, which is everything here.
 func (o *friendRequest) readState(ctx context.Context, c variablehost.Comparison) ([]byte, error) {
 	h := o.holds
 	chunks, err := h.interests.Lacks(ctx, c)
@@ -313,11 +316,11 @@ func (o *friendRequest) readState(ctx context.Context, c variablehost.Comparison
 	// A large variable needs a token from the principal's semaphore and one from the silo's. Acquire both and ask again.
 	c.Large = errors.Is(err, variablehost.ErrLarge)
 	if c.Large {
-		defer o.node.sessionQuota.acquireLargeToken(ctx)()
+		defer o.node.sessionQuota.acquireLargeSemaphore(ctx)()
 
 		select {
-		case h.largeTokens <- struct{}{}:
-			defer func() { <-h.largeTokens }()
+		case h.largeSemaphore <- struct{}{}:
+			defer func() { <-h.largeSemaphore }()
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

@@ -18,7 +18,8 @@ import (
 // A device, the relay, may push signed changes that a friend, the author, has made. friend.Notary, which serves the requests
 // about friends, then calls Vet (validation), Renamed and Apply of friend.Silo. Apply runs the ordinary push (push.go) as the
 // author. But the ledger records no refusal of a relayed change: the author may have made an earlier change that allows it, and
-// should receive the decision directly.
+// should receive the decision directly. A unit is a group or a single change. A sequence is the numbered changes that one device
+// has made to one variable.
 
 // Vet validates a unit. It refuses one that would decode to too much memory, has a variable that cannot be shared, or builds on
 // changes that the cluster has lost.
@@ -33,7 +34,8 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 		}
 	}
 
-	// Past has the history markers (history_markers.go) that the author had seen. Units with the same markers need only one check.
+	// Past has the history markers (history_markers.go), which identify the cluster's states that the author had seen. Units with
+	// the same markers need only one check.
 	if bytes.Equal(p.Past, o.acceptedMarkers) {
 		return nil
 	}
@@ -130,7 +132,7 @@ func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped m
 	}()
 
 	// The field Shared tells the ledger that other devices may have built on these changes. The field Open stays zero: only the
-	// author knows which receipts it no longer needs.
+	// author knows which receipts (the ledger's records of its processed changes) it no longer needs.
 	push := commit.HandIn{Device: changes[0].Opening.Device, Shared: true, Changes: slices.Clone(changes)}
 
 	// This deviceSession stands for the author, and holds nothing. With stoppedSequences set, deviceSession.append leaves

@@ -41,8 +41,8 @@ type Guest struct {
 	sessionQuota *sessionQuota    // nil: it has no quota
 	written      recentVariables  // the variables that the node changed recently
 	rechecked    *recentVariables // Host.rechecked; it may be nil
-	keepsMarkers bool             // the node is a device that sent history markers in its hello, and gets new ones
-	restoreEpoch uint64           // the ledger's restore epoch that was sent in the welcome
+	keepsMarkers bool             // the node is a device that sent history markers (history_markers.go) in the handshake, and gets new ones
+	restoreEpoch uint64           // the ledger's restore epoch (it changes at each rollback) that was sent in the handshake
 }
 
 // MayWrite asks whether the node may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
@@ -61,6 +61,7 @@ func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 // MayRead asks whether the node may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
 // hook's error.
 func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
+	// These two functions refuse the views and variables that only silos may read.
 	if err := cmp.Or(guard.Closed(r.View), guard.ClosedVariable(r.Variable)); err != nil {
 		return err
 	}
@@ -77,8 +78,8 @@ func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
 	return wire.Denied(r, g.AuthorizeRead(g.hookContext(ctx, target), r))
 }
 
-// receiptReason is reasonOf for the reason that the ledger stores in a refused change's receipt. The ledger keeps receipts for a
-// long time, so the text omits the principal.
+// receiptReason is reasonOf for the reason that the ledger stores in a receipt, its record of a device's refused change. The ledger
+// keeps receipts for a long time, so the text omits the principal.
 func receiptReason(err error) string {
 	if d, ok := errors.AsType[*wire.Denial](err); ok {
 		err = d.Why

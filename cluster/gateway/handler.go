@@ -20,9 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A Handler is the http.Handler of Silo.Edges. On the request's goroutine it accepts the WebSocket, waits for the node's hello,
-// checks the origin, and calls the login function. Host.serve (host.go) then starts the session. From then on a timer checks the
-// login again at intervals of Config.Every. A Reception (reception.go) uses the same checks for Silo.API.
+// A Handler is the http.Handler of Silo.Edges. On the request's goroutine it accepts the WebSocket, waits for the hello (the first
+// message) of the node (a client or a device), checks the origin, and calls the login function. Host.serve (host.go) then starts
+// the session. From then on a timer checks the login again at intervals of Config.Every. A Reception (reception.go) uses the same
+// checks for Silo.API.
 
 // Config determines which sessions a handler admits. The zero value works.
 type Config struct {
@@ -284,7 +285,7 @@ func (h *Handler) redactText(text string) string {
 }
 
 // isInconclusive reports whether an error of the login function leaves it open whether the login is valid. Such an error revokes
-// no peer ticket.
+// no peer ticket, the secret by which a principal's devices trust each other.
 func isInconclusive(err error) bool {
 	return !errors.Is(err, wire.ErrDenied) &&
 		(errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown) || errors.Is(err, context.DeadlineExceeded))

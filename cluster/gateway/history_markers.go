@@ -15,14 +15,15 @@ import (
 
 // A cluster can be rolled back, for instance when it is restored from a backup. A device that has seen the lost changes must not
 // continue as if nothing had happened. So messages to a device carry history markers (device.Mark), which identify states of the
-// ledger and of the silos' variables. The device sends the markers that it has seen (device.Past) in each hello. The silo
-// compares them with its own history, and the result (a device.Verdict) tells the device whether the cluster still has all those
-// states. A result above device.Same means that it does not: the cluster was rolled back, was restored, or is a different
-// cluster.
+// ledger and of the silos' variables. The device sends the markers that it has seen (device.Past) in each hello, the first message
+// of a session. The silo compares them with its own history, and the result (a device.Verdict) tells the device whether the cluster
+// still has all those states. A result above device.Same means that it does not: the cluster was rolled back, was restored, or is a
+// different cluster.
 //
 // Writes outside of transactions do not go through the ledger, so each silo has markers of its own. "Store" here means the
-// variables in one silo's data directory. In the marker of a store, the field Era is not a restore epoch but an incarnation of the
-// silo, and the position counts its syncs to disk. config.Mark(0) is the ledger's current marker.
+// variables in one silo's data directory. In the marker of a store, the field Era is an incarnation of the silo, and the position
+// counts its syncs to disk. In the ledger's marker, Era is a restore epoch: a new one begins whenever the cluster may have been
+// rolled back. config.Mark(0) is the ledger's current marker.
 
 // checkMarkersTimeout is how long the check of a device's markers may take. It requires a majority if the silo's replica of the
 // ledger is behind the device.
@@ -30,8 +31,8 @@ const checkMarkersTimeout = 5 * time.Second
 
 var errLostChanges = errors.New("a peer of this device has seen changes that the cluster has lost")
 
-// welcome returns session.Welcome.Past: the result of checking the markers in a device's hello, and the ledger's current marker.
-// Devices of earlier releases send no markers, and get nothing.
+// welcome returns session.Welcome.Past, for the silo's answer to the hello: the result of checking the markers in a device's hello,
+// and the ledger's current marker. Devices of earlier releases send no markers, and get nothing.
 func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, error) {
 	if hello == "" || h.config.Judge == nil {
 		return "", nil
@@ -73,7 +74,7 @@ func (h *Holds) checkMarkers(ctx context.Context, markers *device.Past) (device.
 	ctx, cancel := context.WithTimeout(ctx, checkMarkersTimeout)
 	defer cancel()
 
-	result, err := h.config.Judge(ctx, markers)
+	result, err := h.config.Judge(ctx, markers) // Judge compares the markers with the history.
 	if err != nil {
 		return 0, fmt.Errorf("the silo cannot tell yet whether it has all that this device has seen: %w", err)
 	}
@@ -128,7 +129,8 @@ func (d *deviceSession) addMarkers(class session.Class, m *device.Message) error
 		}
 	})
 
-	// A flush leaves out the markers in d.flushedMarkers, which an earlier flush has sent.
+	// A flush leaves out the markers in d.flushedMarkers, which an earlier flush has sent. A flush is a message with the queued
+	// changes for the device.
 	for _, p := range sources {
 		if class != session.Changes || !slices.Contains(d.flushedMarkers, MarkOf(p)) { // flushes arrive in order
 			m.Past.Marks = append(m.Past.Marks, MarkOf(p))

@@ -20,14 +20,19 @@ import (
 )
 
 // This file keeps the variables of devices up to date. A device fetches a variable by sending a digest of its copy. The silo asks
-// the hook, asks a replica what the copy lacks, and sends the result (serveFetch). From then on the replica sends the silo each
-// novelty, the new part of a delta. The silo adds the novelty to the backlog of each device that holds the variable (enqueue),
-// and one goroutine per device sends the backlog (flush). A device that lags is told that the variable is stale, and fetches it
-// again.
+// the authorization hook, asks a replica what the copy lacks, and sends the result (serveFetch). From then on the replica sends the
+// silo each novelty, the new part of a delta. The silo adds the novelty to the backlog of each device that holds the variable
+// (enqueue), and one goroutine per device sends the backlog (flush). A device that lags is told that the variable is stale, and
+// fetches it again.
 //
 // No change is lost between the fetch and the novelties, because a hold starts to receive novelties before the replica compares
-// (applyDecision, then Interests.Lacks). The device may get a change twice, which does no harm. A message's class is its priority.
-// Answers to fetches have the class session.Bulk, so a flush, which has the more urgent class Changes, may overtake them.
+// (applyDecision, then Interests.Lacks, which returns what the copy lacks). The device may get a change twice, which does no harm.
+// A message's class is its priority. Answers to fetches have the class session.Bulk, so a flush, which has the more urgent class
+// Changes, may overtake them.
+//
+// An interest is the silo's subscription to a variable's novelties. A recheck (Silo.Recheck) makes the silo ask the hook again. A cut
+// is the position of the ledger up to which a device was sent all groups completely. Session.Hold is unrelated to the holds of a
+// device: it counts bytes against the memory quota.
 //
 // "The lock" is Holds.mu, here and in the other holds*.go files.
 
@@ -51,8 +56,8 @@ type HoldsConfig struct {
 	MayGroup func() error
 	// MayApply returns an error if one change has to wait. It may be nil.
 	MayApply func(variable wire.ID, op []byte) error
-	// Presence reports which silos have a variable that is not among Kinds. Counted reports whether the ledger has counted a
-	// change of a sequence. Without them, the changes of such a variable wait.
+	// Presence reports which silos have a variable that is not among Kinds. Counted reports whether the ledger has processed a
+	// change of a sequence (one device's numbered changes of one variable). Without them, the changes of such a variable wait.
 	Presence func(kind string) Presence
 	Counted  func(commit.Owner, commit.Sequence) bool
 	// Became is the method Became of the silo's commit.Ledger, which translates a device's dots to the ledger's names. It may be
@@ -63,9 +68,9 @@ type HoldsConfig struct {
 	// Tombstone returns what the ledger still knows about the forgotten incarnations of a device, as of a position of the
 	// ledger or later.
 	Tombstone func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error)
-	// Mark returns the history marker of the position of a push, or of the silo's replica of the ledger if pos is 0. Judge
-	// compares the cluster's state with the markers that a device has seen. Without both functions, devices know a cluster only
-	// by its id.
+	// Mark returns the history marker (history_markers.go) of the position of a push, or of the silo's replica of the ledger if pos
+	// is 0. Judge compares the cluster's state with the markers that a device has seen. Without both functions, devices know a
+	// cluster only by its id.
 	Mark  func(pos uint64) device.Mark
 	Judge func(ctx context.Context, markers *device.Past) (device.Verdict, error)
 	Cuts  CutsConfig
@@ -78,11 +83,11 @@ type HoldsConfig struct {
 // Holds is the Part that sends devices the variables that they hold, and pushes their changes to the ledger. It keeps no state of
 // a variable, and no state of a disconnected device.
 type Holds struct {
-	config        HoldsConfig
-	interests     *variablehost.Interests
-	largeTokens   chan struct{} // a token for each large variable that is being sent
-	presenceCache presenceCache
-	cuts          cuts
+	config         HoldsConfig
+	interests      *variablehost.Interests
+	largeSemaphore chan struct{} // has one token for each large variable that is being sent
+	presenceCache  presenceCache
+	cuts           cuts
 
 	mu             sync.Mutex      // also guards the device sessions; taken before the lock of interests
 	byVariable     holdsByVariable // the allowed holds of all devices
@@ -97,26 +102,26 @@ type deviceSession struct {
 	timer   *time.Timer // repeats the authorization periodically
 	largeMu sync.Mutex  // held while the device is sent a large variable, so that it gets one at a time
 
-	held           keymap.Map[wire.ID, *hold]
-	quotaErr       error // the reason why the last requested variable is not held; nil if it is held
-	detached       bool
-	fetches        int                          // the number of fetches in progress
-	pushing        bool                         // a push is in progress
-	notAsked       wire.ID                      // the first variable that the last push had no time for; only the current push uses it
-	slowChecks     map[wire.ID]*backgroundCheck // the variables for which Authorize has timed out; only the current push uses it
-	postponed      postponed                    // only the current push uses it
-	backlog        device.Message               // what the next flush sends
-	backlogBytes   int                          // of the deltas in backlog
-	flushing       bool                         // a goroutine runs flush
-	flushedMarkers []device.Mark                // the history markers of silos' variables that were sent last; only flush uses it
-	records        map[wire.ID][]wire.ID        // for each record of a process that the device holds, the variables that it names
+	held            keymap.Map[wire.ID, *hold]
+	quotaErr        error // the reason why the last requested variable is not held; nil if it is held
+	detached        bool
+	fetches         int                          // the number of fetches in progress
+	pushing         bool                         // a push is in progress
+	notAsked        wire.ID                      // the first variable that the last push had no time for; only the current push uses it
+	slowChecks      map[wire.ID]*backgroundCheck // the variables for which Authorize has timed out; only the current push uses it
+	postponed       postponed                    // only the current push uses it
+	backlog         device.Message               // what the next flush sends
+	backlogBytes    int                          // of the deltas in backlog
+	flushing        bool                         // a goroutine runs flush
+	flushedMarkers  []device.Mark                // the history markers of silos' variables that were sent last; only flush uses it
+	recordVariables map[wire.ID][]wire.ID        // for each held record of what a process has written, the variables that it names
 
 	// See holds_cut.go.
-	grouped      device.Kinds             // the grouped kinds that were last sent to the device
+	grouped      device.Kinds             // the kinds that groups have changed, as last sent to the device
 	pendingKeys  map[*heldPrefix]*newKeys // the keys to announce before the next cut
 	flushWaiters []chan struct{}          // closed when the next flush has been sent
 
-	prefixes map[wire.ID]*heldPrefix // the ranges that the device holds, by prefix; see holds_prefix.go
+	prefixes map[wire.ID]*heldPrefix // the key ranges that the device holds, by prefix; see holds_prefix.go
 	listing  bool                    // a goroutine runs listLoop
 
 	pushStart     time.Time         // when the current push began; only that push uses it
@@ -129,7 +134,7 @@ type deviceSession struct {
 
 // NewHolds returns the Holds part. Close stops it.
 func NewHolds(c HoldsConfig) *Holds {
-	h := &Holds{config: c, largeTokens: make(chan struct{}, maxLarge), deviceSessions: map[*deviceSession]struct{}{}}
+	h := &Holds{config: c, largeSemaphore: make(chan struct{}, maxLarge), deviceSessions: map[*deviceSession]struct{}{}}
 
 	// The second function is called when novelties of a variable may have been missed.
 	h.interests = c.Variables.Interests(h.onNovelty, func(id wire.ID) { h.onNovelty(id, nil) })
@@ -319,7 +324,7 @@ func (d *deviceSession) release(id wire.ID) {
 	}
 
 	d.held.Delete(id)
-	delete(d.records, id)
+	delete(d.recordVariables, id)
 	h.dropUnheld(id)
 }
 
@@ -444,11 +449,11 @@ func (d *deviceSession) serveVariable(f *device.Fetch, w device.Want, decision e
 	if errors.Is(err, variablehost.ErrLarge) {
 		d.largeMu.Lock()
 		defer d.largeMu.Unlock()
-		defer d.node.sessionQuota.acquireLargeToken(ctx)()
+		defer d.node.sessionQuota.acquireLargeSemaphore(ctx)()
 
 		select {
-		case h.largeTokens <- struct{}{}:
-			defer func() { <-h.largeTokens }()
+		case h.largeSemaphore <- struct{}{}:
+			defer func() { <-h.largeSemaphore }()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -456,7 +461,7 @@ func (d *deviceSession) serveVariable(f *device.Fetch, w device.Want, decision e
 		c.Large = true
 		chunks, err = h.interests.Lacks(fetchCtx, c)
 		defer d.requireProgress()()
-	} else if err == nil { // Small variables count as memory. The tokens of Holds.largeTokens limit the large ones.
+	} else if err == nil { // Small variables count as memory. Holds.largeSemaphore limits the large ones.
 		size := 0
 		for _, chunk := range chunks {
 			size += len(chunk)
@@ -494,8 +499,8 @@ func (d *deviceSession) applyDecision(id wire.ID, fetch uint64, decision error) 
 	switch hld := d.held.Get(id); {
 	case hld == nil && d.quotaErr != nil:
 		return d.quotaErr
-		// The device was at its limit of holds, or it has released the variable or fetched it again since.
 	case hld == nil || hld.fetch != fetch:
+		// The device was at its limit of holds, or it has released the variable or fetched it again since.
 		return fmt.Errorf("a device may hold %d variables. Release some", maxHeld)
 	case decision != nil:
 		d.release(id)

@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file asks AuthorizeRead whether a device may hold a variable: at each fetch, for each key of a held range that the silo
-// reports to the device, and again at intervals of Guest.Every (reauthorize). Hooks are called without Holds.mu. A refusal makes
-// the device delete its copy. A hook that is undecided only makes the device fetch again.
+// This file asks AuthorizeRead whether a device may hold a variable: at each fetch, for each key of a held key range that the silo
+// reports to the device, and again at intervals of Guest.Every (reauthorize). The hooks, Authorize and AuthorizeRead, are called
+// without Holds.mu. A refusal makes the device delete its copy. A hook that is undecided only makes the device fetch again.
 //
 // A record is the built-in variable in which a dataflow process records what it has written. It names other variables, so reading
 // it requires permission to read them.
@@ -114,7 +114,7 @@ func (d *deviceSession) mayHold(ctx context.Context, id wire.ID) error {
 	}
 
 	d.holds.mu.Lock()
-	named := slices.Clone(d.records[id])
+	named := slices.Clone(d.recordVariables[id])
 	d.holds.mu.Unlock()
 
 	if process.Of != "" {
@@ -145,11 +145,11 @@ func (d *deviceSession) maySee(ctx context.Context, id wire.ID, delta []byte) er
 		}
 
 		d.holds.mu.Lock()
-		if d.allowed(id) && !slices.Contains(d.records[id], v) {
-			if d.records == nil {
-				d.records = map[wire.ID][]wire.ID{}
+		if d.allowed(id) && !slices.Contains(d.recordVariables[id], v) {
+			if d.recordVariables == nil {
+				d.recordVariables = map[wire.ID][]wire.ID{}
 			}
-			d.records[id] = append(d.records[id], v)
+			d.recordVariables[id] = append(d.recordVariables[id], v)
 		}
 		d.holds.mu.Unlock()
 	}

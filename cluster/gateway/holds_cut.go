@@ -16,13 +16,14 @@ import (
 )
 
 // This file makes sure that a device never shows a part of a group. Replicas apply a group variable by variable, each at its own
-// time, so their novelties alone would show parts. But every silo has a replica of the ledger. So from the cluster's first group
-// on, the silo sends devices the ledger's deltas itself, entry by entry. This is the ledger's change feed. Each flush ends with a
-// cut (device.Cut): the position up to which the device was sent all groups completely.
+// time, so their novelties (the new parts of their deltas) alone would show parts. But every silo has a replica of the ledger. So
+// from the cluster's first group on, the silo sends devices the ledger's deltas itself, entry by entry. This is the ledger's change
+// feed. Each flush (a message with the queued changes for a device) ends with a cut (device.Cut): the position up to which the
+// device was sent all groups completely.
 //
-// A variable's replica may be ahead of this silo's ledger. If groups change that kind of variable, its novelty therefore waits
-// until this silo's ledger has caught up with the leader (releaseDeferred). Such a novelty is called deferred. If the novelty is
-// a part of a group, the ledger's deltas for the rest of that group are in the devices' backlogs by then.
+// A variable's replica may be ahead of this silo's ledger. If groups change that kind of variable (a grouped kind), its novelty
+// therefore waits until this silo's ledger has caught up with the leader (releaseDeferred). Such a novelty is called deferred. If
+// the novelty is a part of a group, the ledger's deltas for the rest of that group are in the devices' backlogs by then.
 
 const (
 	// catchUpTimeout is how long catching up may take. Devices ask again after that.

@@ -11,9 +11,9 @@ type hold struct {
 	id            wire.ID
 	deviceSession *deviceSession
 	fetch         uint64 // the number of the last fetch that has asked for it
-	allowed       bool   // the hook has allowed it, and it is in Holds.byVariable
+	allowed       bool   // the authorization hook has allowed it, and it is in Holds.byVariable
 	stale         bool   // the device has been notified that it missed a change
-	needsRecheck  bool   // there was a recheck since the hook was last asked
+	needsRecheck  bool   // Silo.Recheck was called since the hook was last asked
 
 	previous, next *hold // the other holds of the same variable
 }

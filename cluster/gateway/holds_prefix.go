@@ -24,8 +24,8 @@ import (
 const (
 	// maxChangedKeys is how many changed keys may wait for one prefix of one device. Beyond that, the prefix is listed again.
 	maxChangedKeys = 256
-	// listInterval is the minimum time between two passes for one device. A key that the device may not read costs a hook call in
-	// each pass in which the key has changed.
+	// listInterval is the minimum time between two passes for one device. A key that the device may not read costs a call of the
+	// authorization hook in each pass in which the key has changed.
 	listInterval = 20 * time.Millisecond
 	// A failed listing is retried with exponential backoff, from minRetryDelay to maxRetryDelay.
 	minRetryDelay, maxRetryDelay = time.Second, 16 * time.Second
@@ -236,7 +236,7 @@ func (f *heldPrefix) serve(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if listFailed || f.ended() { // the listing may have registered an interest after the hold ended
+	if listFailed || f.ended() { // the listing may have subscribed to the prefix at the replicas after the hold ended
 		f.suspend()
 	}
 

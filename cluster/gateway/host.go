@@ -17,9 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// All Handlers and Receptions of a silo share one Host. serve takes a connection whose login is checked, counts it against the
-// quotas, sends the welcome, lets each Part register its handlers, and starts the session. A silo that shuts down calls Drain and
-// then Close. revoke.go has the methods that revoke sessions and permissions.
+// All Handlers and Receptions of a silo share one Host. A node is a client or a device with a session. serve takes a connection
+// whose login is checked, counts it against the quotas, sends the welcome (the answer to the hello, the first message of a node),
+// lets each Part register its handlers, and starts the session. A silo that shuts down calls Drain and then Close. revoke.go has
+// the methods that revoke sessions and permissions.
 
 // Host holds the sessions of one incarnation of a silo. Set its fields before the first use. Its methods may be called from
 // any goroutine.
@@ -54,7 +55,7 @@ type Host struct {
 	closed    bool
 	nodes     map[*Guest]struct{}
 	revoked   revocations
-	rechecked recentVariables // the variables and views of recent rechecks
+	rechecked recentVariables // the variables and views of recent calls of Recheck
 	attached  sync.WaitGroup
 	closeOnce sync.Once
 
@@ -80,7 +81,7 @@ type checkedLogin struct {
 	principal      string
 	claims         *wire.Claims
 	config         Config
-	seen           string // the encoded history markers from the node's hello (session.Hello.Seen)
+	seen           string // the encoded history markers (history_markers.go) from the node's hello (session.Hello.Seen)
 	revocations    uint64 // Host.revocationCount before the check
 	sessionLimiter *sessionLimiter
 }
@@ -178,7 +179,7 @@ func (h *Host) add(g *Guest, revocations uint64) bool {
 	}
 
 	g.rechecked = &h.rechecked
-	if h.revoked.revokedSince(g.Principal, 0) { // Its hooks must see the change that caused the revocation.
+	if h.revoked.revokedSince(g.Principal, 0) { // Its authorization hooks must see the change that caused the revocation.
 		g.written.addAll(allVariables)
 	}
 	if h.nodes == nil {

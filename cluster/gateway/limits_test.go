@@ -76,7 +76,7 @@ func TestLargeVariablesOfOnePrincipalLeaveTokens(t *testing.T) {
 		for _, principal := range append(slices.Repeat([]string{"bob"}, maxLarge), "ada") {
 			s, _ := q.open(t.Context(), principal)
 			go func() {
-				s.acquireLargeToken(t.Context())
+				s.acquireLargeSemaphore(t.Context())
 				got.Add(1)
 			}()
 		}

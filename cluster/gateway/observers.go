@@ -15,7 +15,8 @@ import (
 // An observer is an object of a client that grains can call. Grains cannot reach a client that has no listening port. So for each
 // observer of such a client, the silo registers a proxy: an observer of its own that forwards each call over the session. The
 // client passes the proxy's reference to grains. Proxies outlive their session by resumeTimeout, and the client's next session
-// takes them over by presenting the key that it chose for them (resumeKey). Package remote has the client's side.
+// takes them over by presenting the key that it chose for them (resumeKey). Package remote has the client's side. A node here is a
+// client with a session.
 
 const (
 	// maxObservers bounds the observers of one node.

@@ -17,9 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Tickets are derived from the cluster's key, the principal, its epoch (Peers.Epoch, unrelated to restore epochs) and the day, so
-// every silo issues the same tickets and stores none. A new epoch revokes all tickets of a principal. The silo remembers which
-// sessions have asked for a ticket, to tell them when it is revoked (renew). peers_signal.go forwards the signals.
+// A ticket is the secret by which the devices of one principal trust each other. Tickets are derived from the cluster's key, the
+// principal, its epoch (Peers.Epoch, unrelated to restore epochs) and the day, so every silo issues the same tickets and stores
+// none. A new epoch revokes all tickets of a principal. The silo remembers which sessions have asked for a ticket, to tell them
+// when it is revoked (renew). peers_signal.go forwards the signals, the WebRTC messages by which devices connect to each other.
 
 // Peers is the [Part] by which the devices of one principal find and trust each other. It issues tickets and forwards signals. A
 // node without a principal gets neither: all such nodes would be peers.

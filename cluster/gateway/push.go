@@ -16,11 +16,14 @@ import (
 )
 
 // A push (commit.HandIn) brings a batch of a device's changes into the ledger. handleMessage (holds.go) starts servePush on a
-// goroutine of its own, one at a time per device. Each change goes through the quotas (quota_push.go), a size check, the hooks
-// (push_authorize.go) and a check by the variable's replicas (push_validate.go).
+// goroutine of its own, one at a time per device. Each change goes through the quotas (quota_push.go), a size check, the
+// authorization hooks (push_authorize.go) and a check by the variable's replicas (push_validate.go).
 //
 // A change then has one of three outcomes. The ledger applies it. Or the ledger counts its refusal, which is final. Or it is left
 // out, and the device resends it later. Pushes with groups take the path in push_groups.go.
+//
+// A sequence is the numbered changes that a device has made to one variable in one of its incarnations, which lasts from one opening
+// of its database to the next. The ledger counts the processed changes of a sequence, and lists their refusals, in a receipt.
 
 // pushTimeout is how long one push waits for the ledger. After that the device resends it.
 const pushTimeout = 5 * time.Second
@@ -102,7 +105,7 @@ func (d *deviceSession) propose(ctx context.Context, push commit.HandIn) (result
 		if _, done := sizeErrs[i]; !done {
 			sizeErrs[i] = d.checkDecodedSize(changes[i].Variable, changes[i].Op)
 			if sizeErrs[i] != nil {
-				device.MakeVoid(&changes[i]) // so that nothing decodes it
+				device.MakeVoid(&changes[i]) // makes it a no-op, so that nothing decodes it
 			}
 		}
 	}
@@ -174,8 +177,7 @@ func (d *deviceSession) propose(ctx context.Context, push commit.HandIn) (result
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrDropped.Error()
 		case sizeErrs[i] != nil && (decision == nil || isRefusal(decision)):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, wire.WithoutFate(sizeErrs[i].Error())
-			// A no-op change stands for a change that the device has lost.
-		case decision == nil && device.Void(&c):
+		case decision == nil && device.Void(&c): // A no-op change stands for a change that the device has lost.
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrLost.Error()
 		case isRefusal(decision):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseDenied, receiptReason(decision)

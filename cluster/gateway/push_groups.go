@@ -17,12 +17,14 @@ import (
 )
 
 // This file handles a push that contains groups; push.go handles the other pushes. It proceeds unit by unit, where a unit is a
-// group or a single change. Each unit goes through the quotas, the hooks and the replicas as a whole (checkUnit). The hook of a
-// later change in a group sees the effects of the earlier ones (preview). Accepted units are collected in one entry, which goes
-// to the ledger at the end, or sooner if a hook has read a variable that they change. All of this runs on the push's goroutine.
+// group or a single change. Each unit goes through the quotas, the authorization hooks and the replicas as a whole (checkUnit). The
+// hook of a later change in a group sees the effects of the earlier ones (preview). Accepted units are collected in one entry,
+// which goes to the ledger at the end, or sooner if a hook has read a variable that they change. All of this runs on the push's
+// goroutine.
 //
 // A group takes effect completely or not at all. A refused group goes to the ledger without its operations, so that its sequences
-// can continue. A refused single change does not reach the ledger on this path: it ends the push, and the device resends it.
+// (the device's numbered changes of each variable) can continue. A refused single change does not reach the ledger on this path: it
+// ends the push, and the device resends it.
 
 // maxGroupWork bounds the cost of the replicas' checks of one group (crdt.Admission.Work), because a group cannot be continued in
 // the next push.
@@ -160,7 +162,7 @@ func (o *orderedPush) checkUnit(ctx context.Context, unit []commit.Change) error
 		}
 	}
 
-	if !commit.Whole(unit) { // such a group has no effect: the ledger only answers with its receipts
+	if !commit.Whole(unit) { // such a group has no effect: the ledger only reports which changes it has already processed
 		return &refusal{commit.CauseInvalid, "a part of its group is missing"}
 	}
 
@@ -186,14 +188,14 @@ func (o *orderedPush) checkUnit(ctx context.Context, unit []commit.Change) error
 		return err
 	}
 
-	// All silos must know the group's kinds as grouped before the ledger applies it (holds_cut.go).
+	// All silos must know that groups change these kinds before the ledger applies the group (holds_cut.go).
 	return o.holds.announce(ctx, unit)
 }
 
 // checkChange is checkUnit for one change, without the checks of the replicas.
 func (o *orderedPush) checkChange(ctx context.Context, c commit.Change, earlier []commit.Change) error {
 	config := &o.holds.config
-	if device.Void(&c) {
+	if device.Void(&c) { // a no-op placeholder for a change that the device has lost
 		return &refusal{commit.CauseInvalid, device.ErrLost.Error()}
 	}
 
@@ -254,8 +256,8 @@ func (o *orderedPush) extendPreview(p preview, c commit.Change, earlier []commit
 	}
 }
 
-// translateDots translates a run of a device's dots to the ledger's names, and calls each with the resulting runs. Dots that
-// earlier changes of the same group created keep their names.
+// translateDots translates a run (a consecutive range) of a device's dots to the ledger's names with HoldsConfig.Became, and calls
+// each with the resulting runs. Dots that earlier changes of the same group created keep their names.
 func (d *deviceSession) translateDots(id wire.ID, earlier []commit.Change, run crdt.Run, each func(crdt.Run)) error {
 	i := slices.IndexFunc(earlier, func(c commit.Change) bool { return c.Variable == id && c.Opening.Name == run.Actor })
 	// The group's own dots of this incarnation of the device are the dots after earlier[i].After. The ledger translates the part

@@ -10,10 +10,10 @@ import (
 )
 
 // A change may be allowed only because of an earlier change of another variable: a user joins a board, and then writes to it. If
-// the earlier change has to wait, the hook does not see it, and would refuse the later change permanently. So the silo remembers
-// for each device which variables have changes that wait: changes that a push has left out, and that the device will resend. Such
-// a variable is called waiting, or postponed. pushAuth.decisionFor turns a refusal into a wait if the hook has read such a
-// variable.
+// the earlier change has to wait, the authorization hook does not see it, and would refuse the later change permanently. So the
+// silo remembers for each device which variables have changes that wait: changes that a push has left out, and that the device will
+// resend. Such a variable is called waiting, or postponed. pushAuth.decisionFor turns a refusal into a wait if the hook has read
+// such a variable.
 
 const (
 	// maxPostponed bounds the waiting variables that the silo remembers for one device.

@@ -65,7 +65,8 @@ func (d *deviceSession) validate(ctx context.Context, push *commit.HandIn) (post
 
 	d.node.sessionQuota.chargeValidation(work)
 
-	// If a variable waits, its changes leave the entry. Adjacent changes of one sequence share an answer.
+	// If a variable waits, its changes leave the entry. Adjacent changes of one sequence (the numbered changes of one device and
+	// variable) share an answer.
 	push.Changes = slices.DeleteFunc(push.Changes, func(c commit.Change) bool {
 		if c.Refusal == commit.CauseLater && waitReasons[c.Variable] == nil {
 			waitReasons[c.Variable] = errPushFull
@@ -97,7 +98,7 @@ func (d *deviceSession) validate(ctx context.Context, push *commit.HandIn) (post
 	}
 
 	for _, id := range order {
-		if waitReasons[id] != nil { // so that a change whose hook reads this variable waits too (push_postponed.go)
+		if waitReasons[id] != nil { // so that a change whose authorization hook reads this variable waits too (push_postponed.go)
 			d.postponed.record(id, true)
 		}
 	}

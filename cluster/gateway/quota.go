@@ -47,7 +47,7 @@ type Quota struct {
 	Rate int
 	// Readers bounds its observers, its watches of variables, and the views that it follows. Share: 1,024. Spare: 65,536.
 	//
-	// Ranges count too. A new observer beyond the limit fails at once.
+	// The key ranges that its devices hold count too. A new observer beyond the limit fails at once.
 	Readers int
 	// Held bounds the variables that its devices hold. Share: 65,536. Spare: 2,097,152.
 	Held int
@@ -60,8 +60,9 @@ type Quota struct {
 	// across the whole cluster. Shares: 1,024 and 32 MiB. It borrows until the ledger keeps 256 MiB for it, or 1 GiB for all.
 	//
 	// Beyond Devices, the changes of a new device wait. The ledger forgets a device 400 days after its last change. Beyond Stored,
-	// changes that need a new receipt wait, unless they let the ledger forget as many bytes of older ones. Apart from the
-	// receipts, each idempotency key counts against Stored with 128 bytes and its answer.
+	// changes that need a new receipt (the ledger's record of a device's changes of one variable) wait, unless they let the ledger
+	// forget as many bytes of older ones. Apart from the receipts, each idempotency key counts against Stored with 128 bytes and
+	// its answer.
 	Devices, Stored int
 	// Written bounds the bytes of its changes of variables and of its events per day. Share: 256 MiB. It borrows until the silo's
 	// disk is nearly full.

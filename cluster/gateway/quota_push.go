@@ -10,10 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file applies the quotas Devices, Stored and Written to a push, before the hooks are asked. The ledger keeps a record for
-// each device and a receipt for each sequence, so only a change that needs a new record or receipt counts against Devices and
-// Stored. The usage comes from the silo's replica of the ledger. A change beyond a quota is never refused: it waits on the
-// device.
+// This file applies the quotas Devices, Stored and Written to a push, before the authorization hooks are asked. The ledger keeps a
+// record for each device and a receipt for each sequence. A sequence is the numbered changes that one incarnation of a device (one
+// opening of its database) has made to one variable, and its receipt counts those that the ledger has processed. So only a change
+// that needs a new record or receipt counts against Devices and Stored. The usage comes from the silo's replica of the ledger. A
+// change beyond a quota is never refused: it waits on the device.
 
 // filterPush returns the changes that fit the quotas, and the answers for those that have to wait. The changes of one variable
 // all fit, or all wait. It reuses the array of push.Changes.
@@ -28,7 +29,7 @@ func (s *sessionQuota) filterPush(push commit.HandIn) (fit []commit.Change, post
 
 	ledger, owner := s.quotas.config.Ledger, commit.OwnerOf(s.principal)
 
-	// totalBytes is the usage of all principals. It decides whether this principal may borrow beyond its share.
+	// totalBytes is the usage of all principals. It decides whether this principal may exceed its guaranteed share (see Quota).
 	usage, totalBytes := ledger.Usage(owner)
 	devices, sequences := map[uint64]bool{}, map[commit.Sequence]bool{} // the new devices and sequences that usage already counts
 

@@ -31,7 +31,7 @@ const (
 	changeWork    = quota.Unit / 4
 	sessionWork   = 2 * quota.Unit
 	signatureWork = quota.Unit / 2
-	ticketWork    = 3 * quota.Unit // a ticket requires a request to the leader
+	ticketWork    = 3 * quota.Unit // a ticket for peers (peers.go) requires a request to the leader
 	// A list of keys is collected from all silos. Each of its bytes counts keyWeight times.
 	keyWeight = 32
 	// A fetch or a push needs few bytes for each variable that it causes work for. So each of its first syncBytes bytes counts
@@ -39,7 +39,8 @@ const (
 	syncBytes, syncWeight = 32 << 10, 96
 )
 
-// maxWelcomeDelay limits the throttling delay before a welcome. The requests that follow wait for the rest of the delay.
+// maxWelcomeDelay limits the throttling delay before the silo completes the handshake of a session. The requests that follow wait
+// for the rest of the delay.
 const maxWelcomeDelay = 2 * time.Second
 
 // readPermitTime is how long a read may keep its permit. A slow read is rarely just waiting: usually its answer is large.
@@ -49,8 +50,8 @@ const readPermitTime = 250 * time.Millisecond
 // longer.
 const throttlePollInterval = 100 * time.Millisecond
 
-// A session needs one client number from the ledger, with which its ids begin. It gets another number every numberInterval, in
-// bursts of up to numberBurst.
+// A session needs one client number from the ledger, with which the ids of its calls and transactions begin. It gets another number
+// every numberInterval, in bursts of up to numberBurst.
 const numberInterval, numberBurst = 100 * time.Millisecond, 64
 
 // sessionQuota connects one session with the account of its principal. A nil sessionQuota imposes no limits.
@@ -125,9 +126,9 @@ func (s *sessionQuota) release(r quota.Resource) {
 	}
 }
 
-// acquireLargeToken waits until this principal may be sent another large variable, or ctx ends. One principal gets three quarters of
-// maxLarge at most.
-func (s *sessionQuota) acquireLargeToken(ctx context.Context) (release func()) {
+// acquireLargeSemaphore waits until this principal may be sent another large variable, or ctx ends. One principal gets three
+// quarters of maxLarge at most.
+func (s *sessionQuota) acquireLargeSemaphore(ctx context.Context) (release func()) {
 	if s != nil {
 		tokens := s.account.Tokens(maxLarge * 3 / 4)
 		select {

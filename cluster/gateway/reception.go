@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
-// Package api asks a Reception for the Visitor that serves a request. A WebSocket gets an API session of its own (Greet). The
-// login of any other request, a plain HTTP request, is checked each time, but all plain HTTP requests of one principal with equal
-// claims share one API session (Visit), which counts as one session and ends when it is idle. Stay checks the login of a long
-// request periodically.
+// Package api asks a Reception for the Visitor, or API session, that serves a request. A WebSocket gets an API session of its own
+// (Greet). The login of any other request, a plain HTTP request, is checked each time, but all plain HTTP requests of one principal
+// with equal claims share one API session (Visit), which counts as one session and ends when it is idle. Stay checks the login of a
+// long request periodically.
 
 // apiSessionIdleTime is the minimum time for which a shared API session outlives its last plain HTTP request.
 const apiSessionIdleTime = time.Minute

@@ -36,8 +36,7 @@ func (c *client) variableWithReservation(ctx context.Context, r *protocol.Reques
 	return reply
 }
 
-// withReservation sends a request to a replica. If the request serves a node's read, the reply counts as part of the node's
-// answer.
+// withReservation sends a request to a replica. If the request serves a client's read, the reply counts as part of the client's answer.
 func withReservation(ctx context.Context, payload []byte, maxBytes int, request func() ([]byte, error)) ([]byte, error) {
 	refuse, _ := ctx.Value(refuseKey{}).(context.CancelCauseFunc)
 	if refuse == nil {

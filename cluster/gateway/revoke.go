@@ -13,8 +13,8 @@ import (
 )
 
 // The application revokes permissions with Silo.Revoke and Silo.Recheck. Each silo then receives a command, and calls a method in
-// this file. EndSessions closes a principal's sessions. Recheck stops sending one variable or view until the hook has allowed it
-// again. Both must also catch a login or a hook whose check began before the command: see revocations and errRechecked.
+// this file. EndSessions closes a principal's sessions. Recheck stops sending one variable or view until the authorization hook has
+// allowed it again. Both must also catch a login or a hook whose check began before the command: see revocations and errRechecked.
 
 var errRevoked = errors.New("the application has revoked the sessions of this principal")
 
@@ -82,7 +82,7 @@ func (h *Host) endSessions(hashes map[uint64]bool, isRevoked func(principal stri
 		r.last[hash] = count
 	}
 
-	time.AfterFunc(2*helloTimeout, func() { // A login that takes this long gets no welcome.
+	time.AfterFunc(2*helloTimeout, func() { // A login that takes this long is not admitted.
 		h.mu.Lock()
 		defer h.mu.Unlock()
 
@@ -100,8 +100,8 @@ func (h *Host) endSessions(hashes map[uint64]bool, isRevoked func(principal stri
 	}
 }
 
-// RenewTickets makes the devices of a principal get a new ticket for peers, and makes all devices with friends fetch the new
-// revocation list for grants.
+// RenewTickets makes the devices of a principal get a new ticket, the secret by which peers trust each other. It also makes all
+// devices with friends fetch the new revocation list for grants, their signed permissions.
 func (h *Host) RenewTickets(principal string) {
 	for _, p := range h.Parts {
 		switch part := p.(type) {
@@ -173,8 +173,8 @@ func (h *Host) RecheckHashed(kinds map[string]wire.Kind, ids map[HashedID]wire.W
 	}
 }
 
-// eachHeld calls each with the variables that devices hold or have asked for. In place of the record of a process, it passes the
-// variable for which the process runs.
+// eachHeld calls each with the variables that devices hold or have asked for. In place of the record of what a process has written,
+// it passes the variable for which the process runs.
 func (h *Holds) eachHeld(each func(wire.ID)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -14,10 +14,11 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The silo coordinates the transactions of a client, but a transaction's function runs on the client. The client sends a request
-// on ServiceAtomic (see atomic). For each attempt, the silo calls back on ServiceRun (runAttempt). The function's calls and
-// operations then arrive as separate requests that name the attempt (enterAttempt). When the function returns without an error,
-// the silo commits. transactions_timeout.go enforces the time limit, and transactions_authorize.go asks the hooks.
+// The silo coordinates the transactions of a client, but a transaction's function runs on the client, also called the node. The
+// client sends a request on ServiceAtomic (see atomic). For each attempt, the silo calls back on ServiceRun (runAttempt). The
+// function's calls and operations then arrive as separate requests that name the attempt (enterAttempt). When the function returns
+// without an error, the silo commits. transactions_timeout.go enforces the time limit, and transactions_authorize.go asks the
+// authorization hooks.
 //
 // In a request, ID identifies the transaction, and ID.Client is the number that the ledger assigned to the client. Block is the
 // number of the attempt, or 0 outside of transactions. The client no longer needs the outcomes of its ids up to the field
@@ -26,11 +27,11 @@ import (
 // attempt is one execution of a transaction's function on the node. Its number, the key in client.attempts, means nothing in
 // other sessions.
 type attempt struct {
-	ctx      context.Context // inside the transaction
-	changes  int             // calls and operations in flight; client.mu guards it
-	bytes    int             // size of its operations on variables; client.mu guards it
-	requests int             // requests of any kind in flight; client.mu guards it
-	answered bool            // a request has returned, so the attempt may hold locks; client.mu guards it
+	ctx            context.Context // inside the transaction
+	changes        int             // calls and operations in flight; client.mu guards it
+	bytes          int             // size of its operations on variables; client.mu guards it
+	requests       int             // requests of any kind in flight; client.mu guards it
+	gotFirstResult bool            // a request has returned, so the attempt may hold locks; client.mu guards it
 
 	abort   context.CancelCauseFunc    // takes an *abortCause
 	hookMu  sync.Mutex                 // held while the hook is asked
@@ -168,7 +169,7 @@ func (c *client) enterAttempt(ctx context.Context, r *protocol.Request) (txnCtx 
 
 		a.changes = a.changes - changes
 		a.requests = a.requests - 1
-		a.answered = true
+		a.gotFirstResult = true
 	}, nil
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file authorizes the calls that a node makes inside a transaction. A node sees the results and can then abort, so
-// authorizing only at the commit would be too late. Instead, the hook Authorize is asked about everything that a call has changed
-// before the node gets the result. A refusal ends the attempt.
+// This file authorizes the calls that a node (a client with a session) makes inside a transaction. A node sees the results and can
+// then abort, so authorizing only at the commit would be too late. Instead, the hook Authorize is asked about everything that a
+// call has changed before the node gets the result. A refusal ends the attempt.
 //
 // A call that changes nothing needs no write permission, and it is not known in advance whether a call will write. But a refusal
 // leaks information too. Consider a safe that counts wrong codes: only a wrong guess writes, so the node learns from each

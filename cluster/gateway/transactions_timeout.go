@@ -107,10 +107,10 @@ func (t *txnTimer) tick() {
 	// The cases decide who is responsible for the delay. No debt accrues between attempts, during the commit, or while the
 	// attempt waits for its first result.
 	switch {
-	case a != nil && a.requests == 0: // The silo waits for the node's function.
+	case a != nil && a.requests == 0: // The silo waits for the client's function.
 		amount = step
 		limit = 2 * t.timeout
-	case a != nil && a.answered: // The attempt may be waiting for another transaction's lock, or pretending to, so half counts as debt.
+	case a != nil && a.gotFirstResult: // It may be waiting for another transaction's lock, or pretending to, so half counts as debt.
 		amount = step / 2
 		limit = t.timeout / 2
 	}

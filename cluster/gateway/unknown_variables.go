@@ -80,8 +80,9 @@ func (h *Holds) unknownKind(kind string) error {
 	return fmt.Errorf("the silo's build does not have variable %.100s: %w", kind, errUnknownVariable)
 }
 
-// abandonedSequences returns the sequences whose variable no silo has or ever will have. That is the case if the device that made
-// the changes no longer declares the variable, or if the ledger has already counted a change of the sequence. The build of a
+// abandonedSequences returns the sequences whose variable no silo has or ever will have. A sequence is one device's numbered
+// changes of one variable, and the ledger counts each change that it applies or refuses. A sequence is abandoned if the device that
+// made the changes no longer declares the variable, or if the ledger has already counted a change of the sequence. The build of a
 // device that only forwards a change is irrelevant, because it may be older than the build of its peer.
 func (d *deviceSession) abandonedSequences(changes []commit.Change, decisions map[wire.ID]error) map[commit.Sequence]bool {
 	var sequences map[commit.Sequence]bool

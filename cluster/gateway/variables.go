@@ -13,13 +13,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves a client's reads and writes of variables. It asks the hooks, and then uses the same engine as a client with a
-// listening port, which talks to the replicas. That engine's transport is replicaTransport.
+// This file serves a client's reads and writes of variables. It asks the authorization hooks, and then uses the same engine as a
+// client with a listening port, which talks to the replicas. That engine's transport is replicaTransport.
 //
 // The request has the client's wire.Consistency, field by field. With Session set, Stamps are what the client's session token has
-// seen of the variable, and the reply has the new stamps. With Tail set, the read waits for the novelties after the watcher's
-// position in the variable's changes, which Trail and Number give (see wire.Tail). A read with a Body is a partial read
-// (wire.Question): a replica may send only the requested part instead of the whole state.
+// seen of the variable, and the reply has the new stamps. With Tail set, the read waits for the novelties (the new parts of deltas)
+// after the watcher's position in the variable's changes, which Trail and Number give (see wire.Tail). A read with a Body is a
+// partial read (wire.Question): a replica may send only the requested part instead of the whole state.
 
 // serveVariable serves an operation, a read or a list of keys. Replicas trust requests that come from a silo, so everything is
 // authorized here.
@@ -126,7 +126,7 @@ func (c *client) read(ctx context.Context, r *protocol.Request, consistency wire
 	}
 
 	err := c.engine.Read(readCtx, r.To, func(o wire.Object) { reply.Status, reply.Body = c.answerOrState(r, o) })
-	if err == nil && c.node.wasRechecked(r.To) { // perhaps while the read waited
+	if err == nil && c.node.wasRechecked(r.To) { // Silo.Recheck was called, perhaps while the read waited
 		err = c.node.MayRead(ctx, wire.Reading{Variable: r.To})
 	}
 

@@ -18,15 +18,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A client or a device keeps a copy of a view through the requests of package exchange: it opens the view, compares its copy or
-// fetches a snapshot, and then listens for changes. This file authorizes and dispatches those requests, each on its own
+// A node (a client or a device) keeps a copy of a view through the requests of package exchange: it opens the view, compares its
+// copy or fetches a snapshot, and then listens for changes. This file authorizes and dispatches those requests, each on its own
 // goroutine, and counts the users of the shared copies. A shared copy is the encoded state of a view that the silo keeps once for
 // all its nodes (views_shared.go). views_subscription.go sends the changes. A group here is the rows of one key of a view.
 //
 // The requests are named by their Type. Open creates a subscription. The node chooses its number, and increases the number with
-// each Open. Compare, Piece and Since bring the node's copy to a version of the shared copy, and Listen asks for all changes
-// after that version. The answer Behind means that the node cannot continue from its position: it fetches a snapshot, or opens
-// the view again. Page is a query, and needs no subscription.
+// each Open. Compare (set reconciliation), Piece (a chunk of a snapshot) and Since (the changes after a version) bring the node's
+// copy to a version of the shared copy, and Listen asks for all changes after that version. The answer Behind means that the node
+// cannot continue from its position: it fetches a snapshot, or opens the view again. Page is a query, and needs no subscription.
 
 // viewLinger is how long a silo keeps the encoded copy of a view after its last node has left. So a node that comes and goes
 // cannot make the silo encode the view all the time.
@@ -154,8 +154,8 @@ func (p *Views) run(ctx context.Context, v *sharedView) error {
 	return v.runGroup(ctx, parent, string(group))
 }
 
-// Recheck ends the subscriptions to a view, or to a group. The nodes open it again, and that asks the hook. So a slow hook
-// cannot prolong a permission.
+// Recheck ends the subscriptions to a view, or to a group. The nodes open it again, and that asks the authorization hook. So a slow
+// hook cannot prolong a permission.
 func (p *Views) Recheck(id wire.ID) {
 	p.rechecks.Add(1)
 	p.mu.Lock()

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A group here is the rows of one key of a view. A node may follow just one group, which then has a sharedView of its own. The
-// sharedView of the whole view passes it its elements and their changes. So a change of the view is encoded once, and costs work
-// only for the groups that it touches. The whole view's lock is taken before that of a group.
+// A group here is the rows of one key of a view. A node (a client or a device) may follow just one group, which then has a
+// sharedView of its own. The sharedView of the whole view passes it its elements and their changes. So a change of the view is
+// encoded once, and costs work only for the groups that it touches. The whole view's lock is taken before that of a group.
 //
 // An element is an encoded row, which contains its key (wire.KeyOfEntry). The weight +1 adds it, and -1 removes it. A sharedView
 // is ready when it has its first elements. Its channel changed is closed at each change, and its channel done when the view has

@@ -15,12 +15,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// For each view that nodes follow, the silo keeps one shared copy with encoded elements, called "the copy" in this file. One
-// goroutine (run) applies the changes of its source to it, which is the decoded copy that the silo's engine follows. Each change
-// gets a version, and goes into a bounded log. Nodes read it under its lock in three ways: the changes since a version (since),
-// the difference from their own copy (compare), or a snapshot in chunks (chunk). An element's id is its hash, and the table is
-// an invertible Bloom lookup table of those ids, by which two sets find their difference. It consists of cells: see package
-// exchange.
+// For each view that nodes (clients and devices) follow, the silo keeps one shared copy with encoded elements, called "the copy" in
+// this file. One goroutine (run) applies the changes of its source to it, which is the decoded copy that the silo's engine follows.
+// Each change gets a version, and goes into a bounded log. Nodes read it under its lock in three ways: the changes since a version
+// (since), the difference from their own copy (compare), or a snapshot in chunks (chunk). An element's id is its hash, and the
+// table is an invertible Bloom lookup table of those ids, by which two sets find their difference. It consists of cells: see
+// package exchange.
 //
 // A batch is a list of encoded elements with weights: +1 adds one, and -1 removes one. An exchange.State has the version, the
 // frontier (which updates of its input the view contains), and Whole, a hash of all elements. Nodes check each step against
@@ -102,7 +102,7 @@ func (v *sharedView) run(ctx context.Context, engine wire.Engine) error {
 		return err
 	}
 
-	all, w := source.Tap()
+	all, w := source.Tap() // the current elements, and a watcher of later changes
 	defer w.Stop()
 
 	v.mu.Lock()
@@ -178,6 +178,7 @@ func (v *sharedView) applyChanges(changes []follow.Change, frontier wire.Frontie
 	var items []flow.Weighted[string]
 	reset := false
 	for _, c := range changes {
+		// Died has the removed elements, and Born the added ones. Weigh encodes them, and appends them with that weight.
 		items = follow.Weigh(follow.Weigh(items, v.kind, c.Died, -1), v.kind, c.Born, +1)
 		reset = reset || c.Reset
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// viewSession.subscribe (views.go) creates a subscription when a node opens a view. It has up to three goroutines. send forwards
-// the changes of the shared copy (views_shared.go), once the node listens. reauthorize asks the hook again at intervals.
-// endAtRecheck ends the subscription at a recheck.
+// viewSession.subscribe (views.go) creates a subscription when a node (a client or a device) opens a view. It has up to three
+// goroutines. send forwards the changes of the shared copy (views_shared.go), once the node listens. reauthorize asks the
+// authorization hook again at intervals. endAtRecheck ends the subscription at a recheck, which is a call of Silo.Recheck for the view.
 //
 // A message with Behind makes the node open the view again, and one with Denied makes it delete its copy. A message without a
 // change confirms the node's copy: a device may show a copy only for a limited time after the last confirmation. So send sends

@@ -30,7 +30,7 @@ import (
 
 // Visitor is an API session: it represents a caller of Silo.API, on whose behalf a handler in this process acts. It is a
 // wire.Engine that goes through the checks and quotas of a session, without a connection. The error of a method that has run is
-// a front.Ran.
+// wrapped in a front.Ran.
 type Visitor struct {
 	client
 	host  *Host
@@ -173,7 +173,7 @@ func (v *Visitor) serveWithQuota(ctx context.Context, service session.Service, r
 	return reply
 }
 
-// recoverPanic is deferred. It turns the panic of a hook into the error of one request.
+// recoverPanic is deferred. It turns the panic of an authorization hook into the error of one request.
 func (v *Visitor) recoverPanic(service session.Service, err *error) {
 	if value := recover(); value != nil {
 		v.host.logPanic(service, value, debug.Stack())
@@ -301,7 +301,8 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return err
 }
 
-// Read implements wire.Engine. Only State may be called on the object that is passed to use, unless ctx has a wire.Question.
+// Read implements wire.Engine. Only State may be called on the object that is passed to use, unless ctx has a wire.Question, which
+// requests only a part of the state.
 func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()

@@ -12,9 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// All API sessions of a silo read variables through one copies.Set, a cache of decoded states. The silo keeps that cache up to date
-// without asking rules or hooks. This file implements front.Guard, by which package front checks the permissions and quotas of
-// each API session.
+// All API sessions (Visitor) of a silo read variables through one copies.Set, a cache of decoded states. The silo keeps that cache
+// up to date without asking rules or authorization hooks. This file implements front.Guard, by which package front checks the
+// permissions and quotas of each API session.
 
 // SharedCopies implements front.Guard.
 func (v *Visitor) SharedCopies() (_ *copies.Set, payer string) { return v.copies, v.node.Principal }
@@ -32,7 +32,7 @@ func (v *Visitor) BeginRead(ctx context.Context, id wire.ID, read func(context.C
 
 			fetched, err := read(withConsistency(ctx, wire.Consistency{})) // As in Read, the consistency in the handler's context is ignored.
 			if fetched > chunkWork {
-				v.node.sessionQuota.account.Answered(int64(fetched), 0, time.Now())
+				v.node.sessionQuota.account.Answered(int64(fetched), 0, time.Now()) // charges the fetched bytes, for throttling
 			}
 
 			return protocol.Reply{Error: err}
@@ -55,7 +55,7 @@ func (v *Visitor) MayRead(ctx context.Context, id wire.ID) (err error) {
 	return v.node.MayRead(ctx, wire.Reading{Variable: id})
 }
 
-// WasRechecked implements front.Guard.
+// WasRechecked implements front.Guard. It reports whether Silo.Recheck may recently have been called for the variable.
 func (v *Visitor) WasRechecked(id wire.ID) bool { return v.node.wasRechecked(id) }
 
 // BeginWatch implements front.Guard.

@@ -16,8 +16,8 @@ func (v *Visitor) BeginFile(ctx context.Context, file wire.ID, writes bool) erro
 	}).Error
 }
 
-// MayUseFile returns an error if the rules and hooks do not let the API session read or write a file. They see the file as a
-// variable.
+// MayUseFile returns an error if the rules and authorization hooks do not let the API session (the Visitor) read or write a file.
+// They see the file as a variable.
 func (v *Visitor) MayUseFile(ctx context.Context, file wire.ID, writes bool) (err error) {
 	defer v.recoverPanic(session.ServiceCalls, &err)
 	if writes {

@@ -98,8 +98,9 @@ func (v *Visitor) serveOnce(caller context.Context, r *protocol.Request, hasID b
 	case err != nil: // The ledger keeps the outcome for a retry.
 	case outcome == outcomeEarlierAborted:
 		return v.serveOnce(caller, r, hasID, run)
-		// Release the id. calling.Known delays the release, because an earlier attempt may still be running.
 	case claim.Again:
+		// This Settle releases the id, so that the ledger may forget its outcome. calling.Known delays the release, because an
+		// earlier attempt may still be running.
 		calling.Known.Settle(v.ids, claim.ID, failure)
 	default:
 		calling.None.Settle(v.ids, claim.ID, failure)
@@ -157,7 +158,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 		return nil, inDoubtError(err)
 	}
 
-	// The new id is not used: the key was refused, or has the id of an earlier attempt.
+	// The new id is not used: the key was refused, or has the id of an earlier attempt. Answer releases it.
 	if refusal != nil || claim.ID != request.ID {
 		v.ids.Answer(request.ID)
 	}

@@ -18,8 +18,9 @@ import (
 )
 
 // An API session reads views in two ways. A page of rows is read by a query to the silo's engine (Follow). A watch reads the change
-// log of the encoded copy that all nodes share (views_shared.go) on the request's goroutine (FollowView). It asks the hook again
-// at intervals of Guest.Every, and after a recheck. A group here is the rows of one key of a view.
+// log of the encoded copy that all sessions share (views_shared.go) on the request's goroutine (FollowView). It asks the
+// authorization hook again at intervals of Guest.Every, and after a recheck, which is a call of Silo.Recheck for the view. A group
+// here is the rows of one key of a view.
 
 // serveViewRequest runs the function do as a request, if the API session may read a view or a group.
 func (v *Visitor) serveViewRequest(ctx context.Context, name string, do func(context.Context) error) error {
@@ -57,7 +58,7 @@ func (v *Visitor) Follow(ctx context.Context, view string) (wire.Followed, error
 	})
 }
 
-// FollowView is the Follow of front.Data. It reads the copy that all nodes share, and keeps only a position in its changes.
+// FollowView is the Follow of front.Data. It reads the copy that all sessions share, and keeps only a position in its changes.
 func (v *Visitor) FollowView(ctx context.Context, name string, changed func(front.Change) bool) error {
 	if err := v.node.sessionQuota.acquire(quota.Readers); err != nil {
 		return err
@@ -126,7 +127,8 @@ type viewReader struct {
 }
 
 // next returns the next change: the whole view at first, and whenever the log no longer has the changes after r.version. Without
-// a change it returns a channel that is closed when there may be one.
+// a change it returns a channel that is closed when there may be one. In a front.Change, Born has the added elements, and Died the
+// removed ones.
 func (r *viewReader) next() (c front.Change, wake <-chan struct{}, err error) {
 	if !r.started {
 		c, err = r.readAll()

@@ -150,7 +150,7 @@ func (m *meteredBody) Read(b []byte) (int, error) {
 	m.bytes += n
 	if m.bytes > smallMessage {
 		if refusal := m.reserve(messageCopies * m.bytes); refusal != nil {
-			p := front.Explain(refusal)
+			p := front.Explain(refusal) // converts it to the API's error format
 			return 0, errorOf(p.Status, p.Append(nil))
 		}
 	}

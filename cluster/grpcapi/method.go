@@ -18,7 +18,8 @@ import (
 )
 
 // Each method of a service has one Connect handler. It rewrites a call as POST /grains/{kind}/-/{method}?key=… for the
-// handler of Silo.API ("the API"), and turns the JSON result back into protobuf. exchange.go runs the two handlers together.
+// handler of Silo.API ("the API"), and turns the JSON result back into protobuf. exchange.go runs the two handlers together. A
+// problem is an error in the API's format, and its Fate states whether the method has run.
 
 // method serves one method of a kind.
 type method struct {

@@ -102,7 +102,8 @@ func (s *server) addCustomMethods(service Service, descriptor protoreflect.Servi
 	return served, nil
 }
 
-// addUnimplemented makes an rpc answer UNIMPLEMENTED, with its name and the reason.
+// addUnimplemented makes an rpc answer UNIMPLEMENTED, with its name and the reason. The error is built as a problem, the format of
+// Silo.API, whose Fate states that the method has not run.
 func (s *server) addUnimplemented(rpc protoreflect.MethodDescriptor, reason string) {
 	refusal := problem{Status: http.StatusNotImplemented, Name: "Unsupported", Fate: front.NotRun, Detail: fmt.Sprint(rpc.FullName(), " ", reason)}
 

@@ -14,8 +14,11 @@ import (
 )
 
 // This file opens, loads and closes the Store of a browser. Open takes a Web Lock, so that only one tab has the store, connects
-// to IndexedDB, and reads what an earlier page has left in the journal. The browser may close the connection at any time, so each
-// use of the connection goes through withConnection. Writing is in indexed_write_js.go.
+// to IndexedDB, and reads what an earlier page has left in the journal, the store's write-ahead log. The browser may close the
+// connection at any time, so each use of the connection goes through withConnection. Writing is in indexed_write_js.go.
+//
+// A Web Worker writes the journal's file. Each entry of the journal has an epoch, a random number. Only the entries of the current
+// epoch are valid, and IndexedDB stores that number in the epoch record.
 
 // The database has one object store, with binary keys. Each value is a frame: the sizes of key and value, their checksum, the
 // key, the value. So the browser can concatenate all values, and Go gets them with a single copy.
@@ -35,9 +38,9 @@ type indexed struct {
 	name   string
 	unlock func() // releases the Web Lock
 
-	recovered bool          // Open has found a journal
-	stop      func()        // cancels startJournal
-	started   chan struct{} // closed when startJournal has ended
+	journalRecovered bool          // Open has found a journal
+	stop             func()        // cancels startJournal
+	started          chan struct{} // closed when startJournal has ended
 	// connectionLost reports whether the browser has closed the connection. Safari does that to pages in the background, and all
 	// browsers do when the site's data is cleared.
 	connectionLost atomic.Bool
@@ -327,7 +330,7 @@ func readFrames(b []byte) (records []Record, ok bool) {
 }
 
 func (s *indexed) Close() error {
-	if s.recovered {
+	if s.journalRecovered {
 		<-s.started // only the worker can erase the journal
 	}
 

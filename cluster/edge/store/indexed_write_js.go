@@ -13,13 +13,14 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
-// This file writes to the Store of a browser, under indexed.mu. Write appends a batch to the journal if it can. Otherwise it
-// makes a checkpoint: one IndexedDB transaction with the journal's records and the batch. Only deletions may use the second half
-// of the journal, and only when the database is full. So a full store can still be emptied.
+// This file writes to the Store of a browser, under indexed.mu. Write appends a batch to the journal, a write-ahead log, if it can.
+// Otherwise it makes a checkpoint: one IndexedDB transaction with the journal's records and the batch. Only deletions may use the
+// second half of the journal, and only when the database is full. So a full store can still be emptied.
 
-// While a journal is in use, the database has a record with its epoch. The key of that epoch record is a number, unlike the key of
-// any other record. Its value is a frame that an earlier release, which has no journal, reads as the record with the store's format
-// number, here 2. That release does not know format 2. So it refuses the store, instead of overlooking the journal's records.
+// While a journal is in use, the database has a record with its epoch, a random number that marks its valid entries. The key of
+// that epoch record is a number, unlike the key of any other record. Its value is a frame that an earlier release, which has no
+// journal, reads as the record with the store's format number, here 2. That release does not know format 2. So it refuses the
+// store, instead of overlooking the journal's records.
 const (
 	epochRecordKey   = 1
 	formatRecordKey  = "m"
@@ -50,7 +51,7 @@ func (s *indexed) recoverJournal(ctx context.Context) error {
 		return &DamagedError{s.name, err}
 	}
 
-	s.recovered = true
+	s.journalRecovered = true
 	return nil
 }
 
@@ -65,7 +66,7 @@ func (s *indexed) startJournal(ctx context.Context) {
 		return
 	}
 
-	if !s.recovered && age < minJournalAge {
+	if !s.journalRecovered && age < minJournalAge {
 		backoff.Sleep(ctx, minJournalAge-max(age, 0))
 	}
 

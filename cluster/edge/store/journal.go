@@ -9,9 +9,9 @@ import (
 	"sort"
 )
 
-// In a browser, batches go to a journal first, which is a file of fixed size. A checkpoint moves them to the database, in one
-// transaction that also gives the journal a new epoch. Entries of another epoch are ignored, so the file never needs to be
-// truncated. The layout below gives sizes in bytes.
+// In a browser, batches go to a journal first, which is a write-ahead log in a file of fixed size. A checkpoint moves them to the
+// database, in one transaction that also gives the journal a new epoch, a random number that each entry repeats. Entries of another
+// epoch are ignored, so the file never needs to be truncated. The layout below gives sizes in bytes.
 //
 //	file    8 time of creation; entries
 //	entry   4 checksum of the rest  8 epoch  4 checksum of the entry before  4 bytes synced before it  4 size; records

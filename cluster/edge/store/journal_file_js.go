@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
-// This file does the I/O of the journal. Only a Web Worker may write and sync a file, so openJournalFile starts one from
-// journal_worker.js, and each write sends it a message and waits for the answer. The store's lock serializes the writes. Reading
-// the file at Open needs no worker.
+// This file does the I/O of the journal, the store's write-ahead log. Only a Web Worker may write and sync a file, so
+// openJournalFile starts one from journal_worker.js, and each write sends it a message and waits for the answer. The store's lock
+// serializes the writes. Reading the file at Open needs no worker.
 
 //go:embed journal_worker.js
 var workerSource string

@@ -125,7 +125,8 @@ func (s *indexed) relock() {
 		unlock()
 	}
 
-	// The other tab has taken over the journal's records. Close must neither store them again, nor erase the file.
+	// The other tab has taken over the records of the journal (the write-ahead log). Close must neither store them again, nor erase
+	// the file.
 	s.fatalErr = errTakenOver
 	s.stopJournal()
 	s.journal = journal{}

@@ -12,8 +12,8 @@ import (
 )
 
 // This file serves the requests about friends: devices of other principals with which the node shares variables. "invite" and
-// "accept" create a pairing, and return its name with the text for the other device. With that name, "met" waits for the
-// connection, and "part" ends it.
+// "accept" create a pairing, a direct connection between two devices that an invitation sets up, and return its name with the text
+// for the other device. With that name, "met" waits for the connection, and "part" ends it.
 
 var (
 	badInvitation = front.Class{Name: "BadInvitation", Status: 400}

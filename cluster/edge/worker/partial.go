@@ -6,8 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 )
 
-// This file tells the client when a local view is partial: the node has requested some of the view's inputs, but has no copy of
-// them.
+// This file tells the client when a local view, one that the edge node computes itself, is partial: the node has requested some of
+// the view's inputs, but has no copy of them.
 
 // readLocal is service.read for a local view. It checks the inputs first, so that a value that is not marked as partial includes
 // all of them.

@@ -12,9 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// receipts keeps a write from being applied twice when the worker is replaced. A tab numbers its writes, has one in flight at a
-// time, and retries that write at the next worker. So each write is stored together with a receipt, which contains its number.
-// receipts wraps the node's store, and filters the receipts out of the records that the node loads.
+// receipts keeps a write from being applied twice when the Web Worker that runs the edge node is replaced. A browser tab numbers
+// its writes, has one in flight at a time, and retries that write at the next worker. So each write is stored together with a
+// receipt, a deduplication record that contains its number. receipts wraps the node's store, and filters the receipts out of the
+// records that the node loads.
 //
 // The key of a receipt is embedded.Prefix followed by the tab's name. Its value is the write's number, in decimal. The number is
 // negated if the write went straight to a silo, instead of being stored as a pending change.

@@ -17,7 +17,8 @@ import (
 
 // This file writes the JSON in which the TypeScript client gets the node's status, its pending changes, its refusals and its
 // errors. service.read calls it for the names that begin with "offline:", and each failed request goes through errorJSON. The
-// JSON is built with front.Object, without reflection.
+// JSON is built with front.Object, without reflection. A problem is an error as JSON, and its field "fate" states whether the
+// request has had an effect. A field "waits" gives the reason why changes or variables are delayed.
 
 func arrayJSON(elements []string) []byte { return []byte("[" + strings.Join(elements, ",") + "]") }
 
@@ -63,7 +64,7 @@ func (s *service) refusals(ctx context.Context) []byte {
 			o = o.Text("group", strconv.FormatUint(r.Group, 16))
 		}
 
-		// A refusal is also a place, at which reads return what the refused change wrote.
+		// A refusal is also a place, at which reads return what the refused change wrote. Data.Wrote makes such a read.
 		refused := s.data
 		refused.Engine = wire.Of(r)
 		// This build may not declare the variable.

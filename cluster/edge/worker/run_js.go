@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the boundary to JavaScript. Run sets the global martinelliNode, whose functions the worker's script calls;
+// This file is the boundary to JavaScript. Run sets the global martinelliNode, whose functions the Web Worker's script calls;
 // cluster/web/src/offline/program.ts has their types. A callback from JavaScript must not block, so open and begin each
 // start a goroutine, which ends by calling the script's function done.
 
@@ -85,8 +85,8 @@ func (p *program) cancel(args []js.Value) {
 	}
 }
 
-// answer runs serve, and calls done with the result or the problem. A panic fails only this request. If it crashed the worker,
-// the tab would retry the request at the next worker.
+// answer runs serve, and calls done with the result or the problem (the error as JSON). A panic fails only this request. If it
+// crashed the worker, the tab would retry the request at the next worker.
 func answer(done js.Value, serve func() ([]byte, error)) {
 	var result, problem []byte
 	var err error

@@ -71,7 +71,7 @@ func newService(app Config, node *edge.Node, receiptStore *receipts, user string
 	return s
 }
 
-// serve answers a request. In a write, Request.Once names the tab, and Request.ID is the write's number. The operation
+// serve answers a request. In a write, Request.Once names the browser tab, and Request.ID is the write's number. The operation
 // "follow" lasts until ctx ends or it fails, and calls changed after each change. Only a query passes the new value to
 // changed. For anything else, the tab reads the value when it wants it.
 func (s *service) serve(ctx context.Context, message []byte, changed func(value []byte)) ([]byte, error) {
@@ -176,7 +176,7 @@ func (s *service) read(ctx context.Context, r *front.Request) ([]byte, error) {
 }
 
 // markLocal wraps a value as {"local": true, "value": …} if the request is for a local view or a local query. So a tab can
-// tell it from the answer of a silo, or of a worker that does not know the flag Request.Local.
+// tell it from the answer of a silo, or of a Web Worker whose build does not know the flag Request.Local.
 func (s *service) markLocal(r *front.Request, value []byte) []byte {
 	if s.isLocalView(r) || r.Local && r.Method == front.QueryMethod {
 		return front.Object{}.Raw("local", []byte("true")).Raw("value", value).End()
@@ -300,7 +300,7 @@ type holdable wire.ID
 
 func (h holdable) ID() wire.ID { return wire.ID(h) }
 
-// holdables returns the variables, views and ranges that a JSON array of requests names.
+// holdables returns the variables, views and key ranges that a JSON array of requests names.
 func (s *service) holdables(array []byte) (handles []edge.Holdable, err error) {
 	err = s.forEachRequest(array, func(r *front.Request) error {
 		if keys := s.rangeOf(r); keys != nil {
@@ -368,8 +368,8 @@ func (s *service) redoOrDismiss(ctx context.Context, r *front.Request) error {
 	return nil
 }
 
-// startOver calls Node.StartOver if the database does not match the cluster. It does nothing if the node can connect without it,
-// because another tab may have started over already.
+// startOver calls Node.StartOver, which resets the database to that of a new device, if the database does not match the cluster. It
+// does nothing if the node can connect without it, because another tab may have started over already.
 func (s *service) startOver(ctx context.Context) error {
 	_, err := s.node.Online(ctx)
 	if mismatch, ok := errors.AsType[*edge.Mismatch](err); ok && mismatch.What == "cluster" {

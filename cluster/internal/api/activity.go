@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// recordActivity adds a request that has ended to the silo's activity log. p is nil after a success.
+// recordActivity adds a request that has ended to the silo's activity log. p is its error, and nil after a success.
 func (h *handler) recordActivity(via, principal string, r *front.Request, p *front.Problem) {
 	if h.Activity == nil || r.Began.IsZero() || r.Op == "" && p == nil { // The last condition matches a gRPC health probe.
 		return

@@ -68,7 +68,7 @@ func (e encodedCalls) Call(ctx context.Context, target wire.ID, inv wire.Invocat
 		return err
 	}
 
-	return front.Ran{Err: err}
+	return front.Ran{Err: err} // Ran marks the error of a method that has run.
 }
 
 type encodedCall struct {

@@ -72,6 +72,7 @@ func (c *caller) admit(ctx context.Context, r *front.Request) (release func(), e
 		total = 3*total + valueBytes*values
 	}
 
+	// Weigh returns the functions that count and release decoding memory in the principal's quota.
 	reserve, release := c.apiSession.Weigh(len(r.Body))
 	if total > maxUncountedBody {
 		err = reserve(total)

@@ -44,7 +44,8 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 
 	memory := &countedMemory{hold: c.apiSession.Hold}
 
-	// Package grpcapi generates the body while it is read. The memory for that counts as the principal's too.
+	// Package grpcapi generates the body while it is read. The memory for that counts as the principal's too, through the function
+	// that Weigh returns.
 	if inner := front.InnerOf(r.Context()); inner != nil {
 		reserve, release := c.apiSession.Weigh(0)
 		defer release()
@@ -70,7 +71,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, rt *route) (rel
 		rt.Key = front.InnerOf(r.Context()).Key
 	}
 	if len(body) > maxUncountedBody {
-		c.apiSession.Pace(r.Context(), len(body))
+		c.apiSession.Pace(r.Context(), len(body)) // throttles the principal
 	}
 
 	return memory.release, nil

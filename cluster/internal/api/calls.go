@@ -42,7 +42,7 @@ func (h *handler) newCaller(v *gateway.Visitor) *caller {
 
 // sharedCaller returns the caller that all plain HTTP requests of an API session share. It must not be changed.
 func (h *handler) sharedCaller(v *gateway.Visitor) *caller {
-	c, ok := v.Speaker.Load().(*caller)
+	c, ok := v.Speaker.Load().(*caller) // Speaker is the API session's storage for this handler.
 	if !ok {
 		c = h.newCaller(v)
 		v.Speaker.Store(c)
@@ -53,7 +53,7 @@ func (h *handler) sharedCaller(v *gateway.Visitor) *caller {
 
 // do serves a request. It returns nil if the request has no result. Only subscriptions and iterators call emit.
 func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]byte, error) {
-	if r.Op != "write" { // front.Data.Write calls admit itself, when it is that write's turn.
+	if r.Op != "write" { // front.Data.Write calls admit itself, when that write is next in order.
 		release, err := c.admit(ctx, r)
 		if err != nil {
 			return nil, err
@@ -208,7 +208,8 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 		result, err = wire.Call(ctx, ref, method, args)
 	}
 
-	if _, ran := err.(front.Ran); ran { // Uses front.Explain, not explain: a saga or stream error that the method returns is not a refusal of this request.
+	if _, ran := err.(front.Ran); ran { // The method has run.
+		// This uses front.Explain, not explain: a saga or stream error that the method returns is not a refusal of this request.
 		return nil, c.withStatus(withErrorName(front.Explain(err), err, k, table), err, table)
 	}
 	if err != nil || m.Result.Class == transcode.Nothing {
@@ -282,7 +283,7 @@ func (c *caller) serveObserver(ctx context.Context, r *front.Request, emit front
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	calls := make(chan wire.Told) // Unbuffered: calls wait in the observer's queue, which is bounded.
+	calls := make(chan wire.Told) // A wire.Told is one call. Unbuffered: calls wait in the observer's queue, which is bounded.
 	ref, stop, err := c.apiSession.Observe(func(_ context.Context, t wire.Told) error {
 		select {
 		case calls <- t:

@@ -39,6 +39,7 @@ func (c *caller) encodeForStorage(appCodec codec, value []byte) ([]byte, error) 
 		scale.Reserve = reserve
 	}
 
+	// WeighValue checks how much memory the value decodes to, and counts it through scale.Reserve.
 	if err := scale.WeighValue(value, appCodec.decode.Type().Out(0), decode); errors.Is(err, meter.ErrTooMuch) {
 		return nil, front.Refuse(front.TooLarge, "the value is refused, because %v. Send fewer elements at a time", err)
 	} else if err != nil {

@@ -16,7 +16,9 @@ import (
 
 // This file serves /files/{store}/{key}, where a store is a named collection of files. It routes the request, lets the API session
 // ask the rules and count the quotas, and then passes it to the silo's host of files. That host transfers the bytes, and is
-// reached through package seam, which declares the host's interface. signed_urls.go handles requests without a login.
+// reached through package seam, which declares the host's interface. signed_urls.go handles requests without a login. Signed URLs
+// are called addresses in routes and operations. Of the API session's methods, Hold counts memory against the quota, and Pace
+// throttles the transfer.
 
 const (
 	fileMethods = "GET, HEAD, PUT, DELETE"

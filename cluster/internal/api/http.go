@@ -13,8 +13,9 @@ import (
 
 // This is the path of every request except a WebSocket, on the request's goroutine. ServeHTTP checks the origin, and handles
 // CORS. respond gets the principal's API session, routes, waits for the session token, reads the body, and calls caller.do or
-// caller.stream. An error from any step becomes a problem in JSON. A front.Inner in the context identifies an in-process request
-// from package grpcapi.
+// caller.stream. An error from any step becomes a problem in JSON, whose Fate states whether the request has run. A front.Inner in
+// the context identifies an in-process request from package grpcapi. Of the API session's methods, Hold counts memory against the
+// quota, and Pace throttles the principal.
 
 // maxUncountedBody is the size up to which a body or an answer is not counted against the quotas: the request itself already
 // counts that much.
@@ -42,6 +43,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		p = h.redactProblem(explain(err))
 		if r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") != "" && !hasLegacyKey(r) { // rt.Once may not be set yet
+			// An earlier attempt with this key may have run, so UnderKey gives a temporary refusal an unknown execution status.
 			p = p.UnderKey()
 		}
 
@@ -196,6 +198,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, rt *route) err
 	}
 
 	if rt.Once != "" {
+		// rt.Once is the idempotency key. Keeping sets how long it is retained.
 		ctx = gateway.Keeping{Time: h.KeepKeys, Replayed: func() {
 			h.Metrics.replays.Add(1)
 			w.Header().Set("Idempotent-Replayed", "true")

@@ -129,9 +129,9 @@ func (c *caller) fill(ctx context.Context, r *front.Request, t *resumableIterato
 	}()
 
 	_, err = c.do(ctx, r, func(u front.Update) error {
-		release, err := c.apiSession.Hold(len(u.JSON) + elementBytes)
+		release, err := c.apiSession.Hold(len(u.JSON) + elementBytes) // counts against the principal's memory quota
 		if err != nil {
-			return front.Ran{Err: err}
+			return front.Ran{Err: err} // Ran marks the error of a request that has run.
 		}
 
 		t.update(func() {

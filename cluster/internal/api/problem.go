@@ -16,8 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file turns errors into problems, the JSON errors of the API. Package front knows the errors of variables and calls. The
-// errors of logins, idempotency keys, streams, sagas and files are added here, because front also builds for browsers.
+// This file turns errors into problems, the JSON errors of the API. The field Fate of a problem states whether the request has run.
+// Package front knows the errors of variables and calls. The errors of logins, idempotency keys, streams, sagas and files are added
+// here, because front also builds for browsers.
 
 var (
 	unauthenticated  = front.Class{Name: "Unauthenticated", Status: http.StatusUnauthorized}
@@ -68,7 +69,8 @@ func explain(err error) *front.Problem {
 }
 
 // redactProblem returns a problem without the details that callers must not see (package conceal). The problem may be nil. Every
-// problem passes through redactProblem before it is sent.
+// problem passes through redactProblem before it is sent. Problem.Shown means that nothing needs to be hidden, and Reception.Shown
+// returns the redacted form of a text.
 func (h *handler) redactProblem(p *front.Problem) *front.Problem {
 	if p == nil || p.Shown {
 		return p

@@ -50,6 +50,7 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 			return nil, err
 		}
 
+		// Shown redacts the details that callers must not see.
 		status.Problem, status.Cause = c.authenticator.Shown(status.Problem), c.authenticator.Shown(status.Cause)
 		return json.Marshal(status)
 	case "data":

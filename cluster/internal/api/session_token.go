@@ -16,7 +16,8 @@ import (
 
 // This file gives callers a session token across regions, so that they read their own writes of global variables, which are
 // replicated between linked regions. It has nothing to do with logins. respond calls awaitToken before a request, and
-// setTokenHeader after it. A socket uses socketTokens.
+// setTokenHeader after it. A socket uses socketTokens. A token consists of stamps (wire.Stamp), which identify the states that its
+// reader has seen.
 //
 // A caller that may change its region sends the header Martinelli-Session: "new" at first, and then the token of the last answer.
 // The request waits until all silos of its region have the global writes that the token stands for. The token of the answer
@@ -178,7 +179,8 @@ func (s socketTokens) Await(ctx context.Context, tokens string) error {
 	return s.awaitWrites(ctx, tokens, min(socketWait, s.Timeout))
 }
 
-// Token implements front.Sessions. A request that has failed gets a token too, if it may have written.
+// Token implements front.Sessions. A request that has failed gets a token too, if it may have written. The Fate of its error states
+// whether it has run.
 func (s socketTokens) Token(ctx context.Context, r *front.Request, err error) string {
 	reads := r.Op == "read" || r.Op == "keys"
 	if err != nil && (reads || explain(err).Fate == front.NotRun) {

@@ -281,7 +281,7 @@ func (h *handler) apiSessionAs(r *http.Request, login logins.Note) (_ *gateway.V
 // knownLogin is the login function of handler.withoutLogin.
 func knownLogin(r *http.Request) (string, error) {
 	login := r.Context().Value(knownLoginKey{}).(logins.Note)
-	logins.Tell(r.Context(), login)
+	logins.Tell(r.Context(), login) // passes the login's claims to the caller of the login function
 	return login.Principal, nil
 }
 

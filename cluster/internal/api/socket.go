@@ -22,6 +22,9 @@ import (
 // This file is the transport of GET /socket; front.Conn speaks the protocol. The request's goroutine reads the hello (the
 // client's first message), gets an API session, and then watches the silo's lease until the socket ends. One more goroutine reads
 // messages, and another pings. At the end the client gets a "bye" message with the reason.
+//
+// Of the methods of package gateway, Greet checks the login and creates the API session, and Stay checks the login again
+// periodically. Hold counts memory against the principal's quota, and Pace throttles the principal.
 
 const (
 	// protocolVersion is the version of the socket's protocol.

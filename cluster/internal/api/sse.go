@@ -13,7 +13,9 @@ import (
 
 // Watches, events and iterators answer a plain HTTP request with server-sent events. The request's goroutine writes each update,
 // with its position as the event's id. A second goroutine writes a comment periodically, so that proxies keep the connection. A
-// client that reconnects sends the last id as Last-Event-ID. For iterators, iterators.go resumes from there.
+// client that reconnects sends the last id as Last-Event-ID. For iterators, iterators.go resumes from there. A problem is an error
+// as JSON, and its Fate states whether the request has run. Of the API session's methods, Hold counts memory against the quota, and
+// Pace throttles the principal.
 
 const (
 	eventStream = "text/event-stream"

@@ -67,7 +67,7 @@ func (c *caller) publish(ctx context.Context, r *front.Request) error {
 	if err != nil {
 		return err
 	}
-	if r.Once == "" {
+	if r.Once == "" { // The request has no idempotency key.
 		return t.Publish(ctx, event)
 	}
 

@@ -24,7 +24,8 @@ import (
 type Copying struct {
 	Kind  string
 	Field state.Field
-	// Round returns the generation (Goal.Round) to work towards, or else the silos that may still save a value without a copy.
+	// Round returns the generation (Goal.Round) to work towards, or else the silos that may still save a value without a copy. A
+	// new generation begins whenever such a silo starts.
 	Round func(context.Context) (generation uint64, others []string, err error)
 	// Doubt marks a grain's copy of the field as possibly out of date. The owner of the grain's slot then keeps trying to repair
 	// the copy, and reports it. It needs no turn of the grain.
@@ -90,9 +91,9 @@ func (s *Service) newCopying(c Copying) *job {
 	return j
 }
 
-// copySource is the source of a copying job. Its listings (the field all) yield the grains that have a value at the provider, a
-// value at the old provider of a move, or a copy. The embedded durableSource does the work. It has nothing to convert, so it only
-// loads each record.
+// copySource is the source of a copying job. A source lists and processes the records of an assignment, which is a set of slots.
+// Its listings (the field all) yield the grains that have a value at the provider, a value at the old provider during a move
+// between providers, or a copy. The embedded durableSource does the work. It has nothing to convert, so it only loads each record.
 type copySource struct {
 	*durableSource
 	all      []*durableSource

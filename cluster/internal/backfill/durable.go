@@ -15,8 +15,9 @@ import (
 )
 
 // This file has the source for values that a provider stores: grains.State and journals. Each silo lists the records of the
-// slots that it serves, and rewrites each in a turn of its grain. Migrations, moves, copies and checks of expiries all use
-// it, with different functions.
+// slots that it serves, and rewrites each in a turn of its grain. Migrations, moves between providers, copies of indexed fields and
+// checks of expiries all use it, with different functions. A source lists and processes the records of an assignment, which is a
+// set of slots.
 
 // durableSource is the source for the records of a kind at a provider, which may be the ledger. The owner of a slot processes
 // the slot's records.
@@ -36,7 +37,7 @@ type durableSource struct {
 
 // ownAssignment returns the slots of a kind that this silo holds.
 func (s *Service) ownAssignment(kind string) assignment {
-	ownership := s.States.Host.Standing()
+	ownership := s.States.Host.Standing() // the slots that this silo may serve, with their fencing tokens
 	tokens := map[int]uint64{}
 	return assignment{tokens: tokens, slots: view.SlotsWhere(func(slot int) bool {
 		grant, holds := ownership.HoldsSlot(kind, slot)
@@ -76,7 +77,7 @@ func (d *durableSource) list(ctx context.Context, assigned assignment, each func
 
 	if inLedger(d.provider) {
 		return d.scan(ctx, assigned, func(e state.Entry, record []byte) {
-			if value, held := txnhost.Held(record); held && (d.isOld == nil || d.isOld(value)) {
+			if value, held := txnhost.Held(record); held && (d.isOld == nil || d.isOld(value)) { // held is false for a cleared value
 				found(e)
 			}
 		})

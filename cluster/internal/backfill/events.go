@@ -11,7 +11,7 @@ import (
 )
 
 // The stored events of a stream are never converted. So for their migration, the job only reads the stream periodically, and
-// records that it is done when no old event is left. job.work calls pollEvents instead of a pass.
+// records that it is done when no old event is left. job.work calls pollEvents instead of converting records.
 
 // eventScan searches a stream whose events have a migration for events in an old version. The events stay as they are, so the
 // migration is done when no old one is left.
@@ -31,7 +31,8 @@ func (j *job) pollEvents(ctx context.Context, p plan) {
 		j.checkInterval = 0
 	}
 
-	// The silo that checks is the one that serves the slot of the kind's empty key.
+	// The silo that checks is the one that serves the slot of the kind's empty key. Standing returns the slots that this silo may
+	// serve.
 	if _, holds := j.States.Host.Standing().Holds(wire.NewID(j.baseReport.Kind, "")); !holds || j.progress().Reached == p.goal {
 		j.passFailure.Note(nil)
 		return

@@ -15,7 +15,7 @@ import (
 // out, so the job runs again after a restore.
 func (s *Service) newExpiring(kind string, store wire.Store) *job {
 	j := &job{
-		Service: s, currentPlan: waitFor("the silo to start"), baseReport: link.Migration{Kind: kind, Part: "expiry of " + store.Name}, unlisted: true,
+		Service: s, currentPlan: waitFor("the silo to start"), baseReport: link.Migration{Kind: kind, Part: "expiry of " + store.Name}, omitFromReport: true,
 		key: commit.StateKey{Grain: wire.NewID(RecordsKind, fmt.Sprint(kind, " expiry ", store.Number)), State: commit.SlotState},
 	}
 
@@ -46,7 +46,7 @@ func (s *Service) newExpiring(kind string, store wire.Store) *job {
 	return j
 }
 
-// expirySource is a source that is read once: its list has all values, not only the values that need work.
+// expirySource supplies the records of that job. It is read once: its list has all values, not only the values that need work.
 type expirySource struct{ *durableSource }
 
 func (expirySource) isCheapToList() bool { return false }
@@ -54,7 +54,7 @@ func (expirySource) isCheapToList() bool { return false }
 // CheckExpiries makes the jobs compare the values at providers with their reminders again.
 func (s *Service) CheckExpiries(ctx context.Context) error {
 	for _, j := range s.jobs {
-		if !j.unlisted {
+		if !j.omitFromReport {
 			continue
 		}
 

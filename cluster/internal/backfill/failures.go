@@ -19,7 +19,7 @@ type failure struct {
 // maxFailures is how many failures of a job a silo keeps.
 const maxFailures = 10
 
-// keepFailures replaces the failures of the slots that a pass has processed.
+// keepFailures replaces the failures of the slots that a pass, one run of the job over a set of slots, has processed.
 func (j *job) keepFailures(pending unrecorded) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

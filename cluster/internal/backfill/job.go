@@ -22,7 +22,8 @@ import (
 // This file has the lifecycle of a job. Service.Run calls two methods twice a second, on different goroutines. replan decides
 // what the job has to do now. work runs a pass (pass.go) over this silo's unfinished slots, and backs off after each pass that
 // finishes no slot. When all slots are finished, recheck keeps looking for old values that were committed late. report and
-// examine describe the job to administrators.
+// examine describe the job to administrators. A source lists and converts the job's records, and an assignment is a set of slots
+// that it lists together.
 
 const (
 	// stepTimeout bounds each request to a ledger or a provider, the wait for a grain's turn, and a migration.
@@ -47,9 +48,9 @@ type job struct {
 	plan func(context.Context) (plan, error)
 	// advice is shown to administrators when the job is done.
 	advice string
-	// unlisted is set for a job that nobody has to wait for. Service.Report omits such a job, so it shows only as a health
+	// omitFromReport is set for a job that nobody has to wait for. Service.Report omits such a job, so it shows only as a health
 	// warning.
-	unlisted bool
+	omitFromReport bool
 
 	mu          sync.Mutex
 	currentPlan plan
@@ -458,7 +459,7 @@ func (j *job) examine(f *wire.Findings) {
 	}
 
 	record := j.progress().forGoal(p.goal)
-	ownership := j.States.Host.Standing()
+	ownership := j.States.Host.Standing() // the slots that this silo may serve
 	holds := func(slot int) bool {
 		_, holds := ownership.HoldsSlot(j.baseReport.Kind, slot)
 		return holds

@@ -139,7 +139,7 @@ func divide(slots view.SlotSet, counts *[view.Slots]int, maxRecords int) (sets [
 type tally struct {
 	slot, remaining, failed int
 	failures                []failure
-	lost                    bool // another silo holds the slot now
+	slotMoved               bool // another silo holds the slot now
 }
 
 // processChunk processes a chunk, in the order of its slots.
@@ -214,7 +214,7 @@ func (p *pass) countOutcome(t *tally, e state.Entry, o outcome) {
 	// This silo no longer has the slot or the ledger's replica, and their next owner does the work. A provider's state.ErrFenced
 	// counts as a failure while this silo still holds the slot.
 	case errors.As(o.err, new(*view.Refusal)), errors.Is(o.err, state.ErrFenced) && !p.holds(t.slot), errors.Is(o.err, wire.ErrFenced):
-		t.lost = true
+		t.slotMoved = true
 	case o.err != nil:
 		t.failed++
 		if len(t.failures) < maxFailures {
@@ -225,12 +225,13 @@ func (p *pass) countOutcome(t *tally, e state.Entry, o outcome) {
 	}
 
 	t.remaining--
-	if t.remaining == 0 && !t.lost {
+	if t.remaining == 0 && !t.slotMoved {
 		p.unrecorded.slots[t.slot] = t.failed
 		p.unrecorded.failures = append(p.unrecorded.failures, t.failures[:min(len(t.failures), maxFailures-len(p.unrecorded.failures))]...)
 	}
 }
 
+// holds reports whether this silo still serves a slot.
 func (p *pass) holds(slot int) bool {
 	_, holds := p.States.Host.Standing().HoldsSlot(p.baseReport.Kind, slot)
 	return holds

@@ -22,7 +22,7 @@ type Goal struct {
 	Round uint64 `json:"round"`
 }
 
-// Key names the record of the backfill of a part of a kind.
+// Key names the record of the backfill of a part of a kind. A part is what the kind stores under one name or number, such as a state.
 func Key(kind string, part wire.PartSchema) commit.StateKey {
 	name := fmt.Sprint(kind, " ", part.Is, " ", part.Number)
 	if part.Is == wire.IsSignal {

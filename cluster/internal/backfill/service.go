@@ -26,7 +26,8 @@ type Config struct {
 	// Ledgers describes whether there are several ledgers. Replica returns the silo's replica of one of them.
 	Ledgers view.Ledgers
 	Replica func(ledger int) (Replica, bool)
-	// Builds returns the generation (Goal.Round) for a part of a kind, and the silos that may store an older version of it.
+	// Builds returns the generation (Goal.Round) for a part of a kind, such as a state, and the silos that may store an older
+	// version of it. A new generation begins whenever such a silo starts.
 	Builds func(kind string, part wire.PartSchema) (generation uint64, older []string, err error)
 	// Copies are the indexed fields at providers.
 	Copies []Copying
@@ -47,7 +48,8 @@ type Replica struct {
 	Leader  view.SiloID // "" if none is known
 }
 
-// Service is the backfill of one incarnation of a silo. It works on one migration or move at a time.
+// Service is the backfill of one incarnation of a silo. It works on one migration, or one move of a kind's values to another
+// provider, at a time.
 type Service struct {
 	Config
 	jobs []*job // the jobs for Copies come first
@@ -148,6 +150,7 @@ func (s *Service) findOrphaned(ctx context.Context) {
 
 	var kinds []string
 	s.States.Ledger.Records(func(w commit.Write) {
+		// HomeOf recognizes the record that locates a kind at a provider outside of the ledger.
 		if kind, ok := txnhost.HomeOf(w); ok && s.States.Moves(kind) && len(s.States.DurableFields(kind)) == 0 {
 			kinds = append(kinds, kind)
 		}
@@ -155,7 +158,7 @@ func (s *Service) findOrphaned(ctx context.Context) {
 
 	for _, kind := range kinds {
 		bounded, cancel := context.WithTimeout(ctx, stepTimeout)
-		orphaned, err := s.States.Stranded(bounded, kind)
+		orphaned, err := s.States.Stranded(bounded, kind) // whether it has states that have not reached the new provider
 		cancel()
 
 		if orphaned || err != nil {
@@ -185,7 +188,7 @@ func (s *Service) Refresh(ctx context.Context) {
 func (s *Service) Report() []link.Migration {
 	all := make([]link.Migration, 0, len(s.jobs))
 	for _, j := range s.jobs {
-		if !j.unlisted {
+		if !j.omitFromReport {
 			all = append(all, j.report())
 		}
 	}

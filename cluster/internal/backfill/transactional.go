@@ -13,9 +13,9 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file has the source for txn.State. It needs no turn of a grain. It scans a replica for old values, converts them, and
-// writes many in one entry, on the condition that their versions have not changed. After a conflict it catches up, and retries
-// each half.
+// This file has the source for txn.State: it lists and converts the records of an assignment, which is a set of slots. It needs no
+// turn of a grain. It scans a replica for old values, converts them, and writes many in one entry, on the condition that their
+// versions have not changed. After a conflict it catches up, and retries each half.
 
 // transactionalSource is the source for the records of a txn.State. It takes the slot of a record from the hash of its key, or
 // from its tenant (//grain:group), in the same way as its ledger is chosen.
@@ -42,7 +42,7 @@ func (t *transactionalSource) assignments() (all []assignment) {
 		return []assignment{t.ownAssignment(t.kind)}
 	}
 
-	table := t.States.Host.Standing().Table()
+	table := t.States.Host.Standing().Table() // the current membership
 	for number := 1; number <= t.Ledgers.Count; number++ {
 		r, ok := t.Replica(number)
 		if leader, known := table.Member(r.Leader); ok && known && (leader.ID == t.States.Self.ID || !leader.Hosts(t.kind)) {

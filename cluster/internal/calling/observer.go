@@ -12,7 +12,8 @@ import (
 // backlogCalls and backlogBytes limit the queue of one observer, both on the observer's node and on each node that calls it.
 const backlogCalls, backlogBytes = 1024, 4 << 20
 
-// Backlog is the queue of calls for one observer. Its owner is responsible for locking.
+// Backlog is the queue of calls (wire.Told) for one observer, an object that receives one-way calls. Its owner is responsible for
+// locking.
 type Backlog struct {
 	waiting []wire.Told
 	bytes   int

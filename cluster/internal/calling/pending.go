@@ -76,7 +76,8 @@ func (p *Pending) IsClosed() bool {
 	return p.state.Load()&closedBit != 0 && !faults.Is(faults.Lifetime)
 }
 
-// maxCancelledAttempts is how many consecutive attempts may lose a call because its context ended before the transaction fails.
+// maxCancelledAttempts is how many consecutive attempts may lose a call because its context ended, before the transaction fails. A
+// call is lost if it ends without an answer, so that its attempt cannot commit.
 const maxCancelledAttempts = 3
 
 // Cancellations detects the attempts of one transaction that had to abort only because the application cancelled a call, as
@@ -125,6 +126,8 @@ func AbortCause(lost error, iface *wire.Interface) error {
 	return &cause
 }
 
+// isTransient reports whether an error may not recur in another attempt. wire.Undone makes the error of a call that was not executed,
+// and may succeed later, match wire.ErrAborted.
 func isTransient(failure error) bool {
 	transient := []error{context.Canceled, context.DeadlineExceeded, wire.ErrUnknown, wire.ErrAborted, wire.ErrFenced}
 	return slices.ContainsFunc(transient, func(target error) bool { return errors.Is(wire.Undone(failure), target) })

@@ -148,7 +148,7 @@ func (r *Retries) PartFailed(err error) {
 }
 
 // Settle ends a call that was made under id, and has returned err. It binds the id that err gives to the application, or else
-// acknowledges the call's id. It returns the error for the application.
+// acknowledges the call's id, so that the ledger may forget its outcome. It returns the error for the application.
 func (r *Retries) Settle(ctx context.Context, ledger Ledger, ids IDs, earlier Earlier, target wire.ID, inv wire.Invocation, id wire.BlockID, err error) error {
 	if err == nil && earlier == None && !id.IsZero() { // nearly every call
 		ids.Answer(id)

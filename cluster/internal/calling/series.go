@@ -10,18 +10,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// WebSocket clients (package remote) and the users of Silo.API (package gateway) get their ids here. The first id needs the
-// ledger, which assigns a client number. Further ids only increment the sequence number. The series also tracks which ids are
-// acknowledged, which means that their outcomes will not be queried. Each request tells the ledger up to which sequence number that
-// is true (Answered), and the ledger forgets those outcomes.
+// WebSocket clients (package remote) and the users of Silo.API (package gateway) get the ids of their calls and transactions here.
+// The first id needs the ledger, which assigns a client number. Further ids only increment the sequence number. The series also
+// tracks which ids are acknowledged, which means that their outcomes will not be queried. Each request tells the ledger up to which
+// sequence number that is true (Answered), and the ledger forgets those outcomes.
 
 const (
 	// window is how far back in its own sequence a client may ask the ledger for outcomes. A series that has an unacknowledged id
 	// that far back gets a new client number.
 	window = 1 << 15
-	// registerTime is how long a call waits for a client number. If none arrives, calls are made without ids for the same
+	// registerTimeout is how long a call waits for a client number. If none arrives, calls are made without ids for the same
 	// duration, because most grains do not need the ledger.
-	registerTime = 2 * time.Second
+	registerTimeout = 2 * time.Second
 )
 
 // Registrar is a session through which a [Series] gets its client numbers.
@@ -129,7 +129,7 @@ func (s *Series) OfCall(ctx context.Context, registrar Registrar) wire.BlockID {
 		return id
 	}
 
-	registerCtx, cancel := context.WithTimeout(ctx, registerTime)
+	registerCtx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 
 	id, err := s.Next(registerCtx, registrar)
@@ -141,8 +141,8 @@ func (s *Series) OfCall(ctx context.Context, registrar Registrar) wire.BlockID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if ctx.Err() == nil || s.waited >= registerTime { // calls with short deadlines would otherwise all fail
-		s.skipUntil = time.Now().Add(registerTime)
+	if ctx.Err() == nil || s.waited >= registerTimeout { // calls with short deadlines would otherwise all fail
+		s.skipUntil = time.Now().Add(registerTimeout)
 	}
 
 	return id
