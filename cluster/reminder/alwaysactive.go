@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The reminder of a grain that is always active is a one-shot reminder that is never swept. So each new holder of the slot finds
-// it overdue, and activates the grain by delivering it. The entry then stays in memory, outside of its queue, until the host
-// reports that the activation has ended. Nothing is polled or written meanwhile.
+// The reminder of a grain that is always active is a one-shot reminder that is never removed from the ledger. So each silo that
+// takes over the slot finds it overdue, and activates the grain by delivering it. The reminder's entry then stays in memory,
+// outside of its queue, until the grain host reports that the activation has ended. Nothing is polled or written meanwhile.
 
 // reactivationDelay is the wait before a grain is activated again. It keeps a grain that deactivates itself from causing a busy
 // loop.
@@ -102,6 +102,7 @@ func (s *Service) shouldActivate(e *entry) (bool, error) {
 	ctx, cancel := context.WithTimeout(s.lifetime, maxBackoff)
 	defer cancel()
 
+	// Keeper is the grain that stores the reminder.
 	isStored, err := s.Kept(ctx, wire.Background{Keeper: e.grain, ID: e.ID})
 	if err != nil {
 		detail := "cannot check in the ledger whether the grain is still always active: " + err.Error()

@@ -14,7 +14,7 @@ import (
 
 // This file lets the deletion of a topic's events (cluster/silo/internal/streams) wait for the events that transactions have
 // published and that are still stored as durable calls. It only reads a replica, and needs no Service. The owner of such a call is
-// the grain that stores it.
+// the grain that stores it. A durable call is stored as a wire.Reminder with Post set.
 
 // AwaitCalls waits until the replica l no longer has the durable calls to receiver that grains of the given kinds currently
 // store. It collects all those calls before it waits, so later calls do not prolong the wait.

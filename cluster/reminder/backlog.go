@@ -22,7 +22,7 @@ func (s *Service) Backlog() (b Backlog) {
 				continue
 			}
 
-			if e.Post {
+			if e.Post { // a durable call
 				b.Calls++
 			} else {
 				b.Reminders++

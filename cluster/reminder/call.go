@@ -21,6 +21,10 @@ import (
 // call are: deliver calls the method, classify turns its error into an outcome, and giveUp stores a dead letter if no attempts
 // are left. Then recordResult updates the entry under s.mu, and schedules its next attempt or tick. A finished durable call or
 // one-shot reminder is then removed from the ledger (sweep.go).
+//
+// An entry is a reminder or a durable call in memory. Its field Post is set for a durable call. The holder of a slot is the silo
+// that serves it. A slot's progress is the record of which ticks were delivered (progress.go). Its exceptions are the reminders
+// that it lists individually.
 
 const (
 	// minBackoff and maxBackoff bound the delay after a call that no grain has accepted. maxBackoff is also the timeout of
@@ -126,7 +130,7 @@ func (s *Service) deliver(e *entry, tick wire.Tick) error {
 			return err
 		}
 	case !s.isEvent(e) && !e.isSaga(): // otherwise no check is needed: events are never withdrawn, and a saga checks its own record
-		background.Keeper = e.grain
+		background.Keeper = e.grain // before the method runs, the host checks that this grain still stores the work
 		background.ID = e.ID
 	}
 
@@ -155,7 +159,7 @@ func (s *Service) deliver(e *entry, tick wire.Tick) error {
 // serves reports whether the slot of an entry is still this silo's, and is not sealed, that is, closed to new turns for a move.
 func (s *Service) serves(e *entry) bool {
 	g, ok := s.Holds(e.grain)
-	return ok && g.Token == e.slot.token
+	return ok && g.Token == e.slot.token // the fencing token changes when the slot moves
 }
 
 // eventAgeField is the number of the field, in the arguments of a published event, that holds how long ago the event's
@@ -209,7 +213,7 @@ func (s *Service) classify(e *entry, tick wire.Tick, err error) outcome {
 		// This call itself is too large, rather than a call that the method has made (PassedOn), or the stream rejects the event.
 	case call != nil && !call.PassedOn && errors.Is(err, wire.ErrTooLarge), s.isEvent(e) && (invalid || errors.Is(err, wire.ErrTooLarge)):
 		return deadLettered // a retry would fail in the same way
-	case wire.Untaken(err):
+	case wire.Untaken(err): // the call itself has failed, so the method is not known to have run
 		return notReached
 	}
 
@@ -363,7 +367,7 @@ func (s *Service) recordResult(e *entry, tick wire.Tick, v outcome, err error) {
 	}
 
 	if e.Post {
-		if wire.Busy(err) {
+		if wire.Busy(err) { // the call has timed out waiting for the grain's turn
 			s.throttleGrain(e.queue, e.receiver())
 		}
 		e.queue.leave(e)

@@ -11,6 +11,9 @@ import (
 // This file starts the calls that are due, and limits how many are in flight. There are two budgets for the whole silo, one for
 // calls in general and one for slow calls. One method may use at most as much of a budget as is still free, which is half if it
 // is the only method. So a method that hangs does not block the others. Durable calls are also limited per receiver.
+//
+// An entry is a reminder or a durable call in memory. Its field Post is set for a durable call. Service.Holds reports whether this
+// silo serves a grain.
 
 const (
 	// maxCalls is the budget of calls in flight.
@@ -81,7 +84,7 @@ func (s *Service) startDueAttempts(now time.Time) time.Duration {
 	return idle
 }
 
-// limitPerGrain returns how many calls like that of e may be in flight to its grain. A stateless worker has up to Workers
+// limitPerGrain returns how many calls like that of e may be in flight to its grain. A stateless worker grain has up to Workers
 // activations on each silo, and each of them can serve one more.
 func (s *Service) limitPerGrain(e *entry) int {
 	if s.method(e).Info().Reentrant {

@@ -16,6 +16,9 @@ import (
 // have moved the slot's progress past its first ticks. So the transaction stores the reminder as unconfirmed, and a progress record
 // covers such a reminder only through an exception. Its first tick represents all ticks that were due so far. After that tick,
 // this file rewrites the reminder as confirmed. The service's loop calls confirm twice a second.
+//
+// A slot's progress record says up to when its ticks were delivered, and an exception there gives one reminder a time of its own.
+// A grain's record is its stored list of reminders. s.Blocks is the transaction coordinator, and s.source reads from the ledger.
 
 // isUnconfirmed reports whether r is flagged as unconfirmed. A reminder has no arguments, so its Args serve as the flag.
 func isUnconfirmed(r wire.Reminder) bool { return !r.Post && len(r.Args) > 0 }
@@ -32,7 +35,7 @@ func (s *Service) confirm() {
 
 	byLedger := map[int]map[wire.ID][]*entry{}
 	for e := range s.toConfirm {
-		n := s.Blocks.KeeperOf(e.grain)
+		n := s.Blocks.KeeperOf(e.grain) // the ledger that stores the grain's reminders
 		if byLedger[n] == nil {
 			byLedger[n] = map[wire.ID][]*entry{}
 		}
@@ -71,7 +74,7 @@ func (s *Service) confirmIn(batch []wire.ID, ticked map[wire.ID][]*entry) error 
 	}
 
 	for _, id := range batch {
-		s.Rewritten(id)
+		s.Rewritten(id) // tells the grain host that the record was changed outside the grain
 		s.mu.Lock()
 		for _, e := range ticked[id] {
 			delete(s.toConfirm, e)

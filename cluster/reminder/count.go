@@ -16,7 +16,9 @@ import (
 
 // This file counts the durable calls that this silo has to make and that are only in the ledger, for Backlog and so for the
 // metrics. The service's loop calls startCounting twice a second. The count runs on a goroutine of its own, and only while
-// there may be such calls. It reads the ledger's indexes (indexes.go), and not the grains' records.
+// there may be such calls. It reads the ledger's indexes (indexes.go), and not the grains' stored calls. A row of an index has a
+// sort key (Order) and a summary (Brief). A call is postponed if it was put back into the ledger with a later due time
+// (postpone.go).
 
 // The delay after a count is countInterval, or countIntervalFactor times the duration of the count if that is longer.
 const countInterval, countIntervalFactor = 10 * time.Second, 20
@@ -27,8 +29,8 @@ type unloadedCalls struct {
 	calls   atomic.Int64
 }
 
-// startCounting starts the goroutine if a call was postponed, or if an index of calls waits for capacity. The goroutine counts
-// repeatedly, until it finds no such call or the service stops.
+// startCounting starts the goroutine if a call was postponed, or if an index of calls waits for capacity in memory. The goroutine
+// counts repeatedly, until it finds no such call or the service stops.
 func (s *Service) startCounting() {
 	wanted := s.horizon.postponed
 	for _, c := range s.horizon.cursors {
@@ -123,6 +125,7 @@ func (s *Service) listIn(ledger int, q commit.ListQuery) (commit.ListPage, error
 	ctx, cancel := context.WithTimeout(s.lifetime, readTimeout)
 	defer cancel()
 
+	// The transaction coordinator sends the query to that ledger's leader.
 	reply, err := s.Blocks.Read(ctx, ledger, link.ReadRequest{List: q.Append(nil)})
 	if err != nil {
 		return commit.ListPage{}, err

@@ -11,11 +11,12 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The progress of a slot contains the keys of grains, in its exceptions and watermarks. This file removes those keys when an
-// administrator erases the grains. cluster/silo/internal/operations calls it.
+// The progress of a slot records which ticks were delivered. It contains the keys of grains: in its exceptions, which name single
+// reminders, and in its watermarks, which are positions in an index. This file removes those keys when an administrator erases the
+// grains. cluster/silo/internal/operations calls it.
 
-// Erase removes the keys of grains whose reminders were deleted from the progress of all slots. The holder of a slot does the
-// same with its next progress write, but it makes no such write for a slot that had no reminders when it moved to that holder.
+// Erase removes the keys of grains whose reminders were deleted from the progress of all slots. The silo that serves a slot does
+// the same with its next progress write, but it makes no such write for a slot that had no reminders when it moved to that silo.
 func Erase(ctx context.Context, d txnhost.Directory, grains []wire.ID) error {
 	backoff.Sleep(ctx, 2*flushEvery) // wait for progress writes that are in flight
 	if err := d.CatchUp(ctx); err != nil {

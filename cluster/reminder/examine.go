@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// problem describes why work is not delivered. Its field next is the next step that an administrator can take.
+// problem describes why work (a tick or a durable call) is not delivered. Its field next is the next step that an administrator
+// can take.
 type problem struct{ description, next string }
 
 var (
@@ -91,6 +92,7 @@ func (s *Service) Examine(f *wire.Findings) {
 			source = wire.FromCall
 		}
 
+		// Figure adds the value of a metric.
 		f.Figure("martinelli_background_failures_total", "Attempts of ticks and durable calls that have failed.",
 			float64(q.failures), "source", source, "name", name)
 		f.Figure("martinelli_background_running", "Ticks and durable calls that this silo has under way.",

@@ -17,6 +17,11 @@ import (
 // notification. The progress of a slot does not cover one-shot reminders, so none counts as delivered while it is unloaded. A
 // durable call is treated like a tick that is due: it stays unloaded while its index has no capacity in memory. scan.go reads the
 // indexes of recurring reminders.
+//
+// An entry is a reminder or a durable call in memory. Its field Post is set for a durable call. A slot's progress records which
+// ticks were delivered. A slot is partial until the reminders that its progress names individually are loaded. A durable call is
+// blocked while it waits for a retry or for a busy grain, and may then be postponed: put back into the ledger with a later due
+// time.
 
 const (
 	// lookahead is how many seconds the horizon is ahead of now. A tick is fetched at least half that time before it is due.
@@ -159,7 +164,7 @@ func (s *Service) loadOf(c *cursor) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if c.scan != nil { // unconfirmed reminders cannot leave memory
+	if c.scan != nil { // reminders that wait for their confirmation (confirm.go) cannot leave memory
 		return c.load() + max(0, len(s.toConfirm)-maxFetched)
 	}
 
@@ -201,7 +206,8 @@ func (s *Service) rewind() {
 	defer s.mu.Unlock()
 
 	for _, sl := range s.slots {
-		// The scans restart, so their watermarks become the progress that the slot starts from.
+		// The scans restart, so the times up to which they have loaded ticks (their watermarks) become the progress that the slot
+		// starts from.
 		if !sl.partial {
 			sl.progress = sl.baseProgress(now)
 			sl.partial = true

@@ -17,6 +17,9 @@ import (
 // without reading each record. Each replica calls Marks with each record of reminders that it writes, and stores the returned
 // rows for the grain. horizon.go and scan.go read the indexes. Checkpoints contain these indexes, so a change requires a
 // new version of the commit.Lister.
+//
+// A grain's record is its stored list of reminders and durable calls. Both are a wire.Reminder, with Post set for a durable call.
+// A row (commit.Mark) has the name of its index (List), a sort key (Order) and a summary (Brief).
 
 // unreadableIndex is the index of grains whose reminders cannot be read. Its work is loaded at once.
 const unreadableIndex = "awake"
@@ -26,7 +29,7 @@ const (
 	oneShotIndex   = "t" // one-shot reminders, by the second in which they are due
 	callIndex      = "c" // durable calls, likewise. A space and the receiver's kind follow, which is empty for the grain itself
 	delayIndex     = "d" // delayed calls, likewise. The space follows too
-	recurringIndex = "r" // recurring reminders: see orderOf. The summary (Brief) holds the schedule and the unconfirmed flag
+	recurringIndex = "r" // recurring reminders: see orderOf. The summary (Brief) holds the schedule and the unconfirmed flag (confirm.go)
 )
 
 // hasCalls reports whether an index has durable calls, delayed or not.

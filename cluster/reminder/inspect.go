@@ -76,7 +76,7 @@ func (s *Service) Members(q commit.ListQuery) (all commit.ListPage, _ error) {
 
 func (s *Service) ledgersWithReminders() (numbers []int) {
 	ledgers := s.Blocks.Leader.Ledgers
-	if !ledgers.Whole {
+	if !ledgers.Whole { // Whole means that each grain has its reminders in its own shard, and not in ledger 0
 		return []int{0}
 	}
 

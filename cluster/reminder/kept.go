@@ -11,10 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Work may be withdrawn (cancelled or replaced) while its attempt is in flight. So before the method runs, the host of the grain
-// may ask Kept whether the work is still stored. Kept gets the current log position from the ledger's leader, waits until this
-// silo's replica has reached it, and reads there. If reminders are not in ledger 0, it reads at their ledger's leader instead
-// (remote.go).
+// Work, such as a reminder or a durable call, may be withdrawn (cancelled or replaced) while its attempt is in flight. So before
+// the method runs, the host of the grain may ask Kept whether the work is still stored. Kept gets the current log position from
+// the ledger's leader, waits until this silo's replica has reached it, and reads there. If reminders are not in ledger 0, it reads
+// at their ledger's leader instead (remote.go). s.Blocks is the transaction coordinator, and wire.Background.Keeper is the grain
+// that stores the work.
 
 // catchUpTimeout is how long a turn waits for this silo's replica of the ledger. Then it asks the leader for the record, and
 // waits loadTimeout for the answer, which is shorter than an election.

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file finds the method that an entry calls, which this build may lack, and limits how often the log warns about one
-// method.
+// This file finds the method that an entry (a reminder or, if Post is set, a durable call) calls, which this build may lack, and
+// limits how often the log warns about one method.
 
 // tickMethod is a method that receives the ticks of reminders.
 type tickMethod = wire.Method[wire.Tick, struct{}]

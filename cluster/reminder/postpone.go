@@ -12,13 +12,13 @@ import (
 )
 
 // A durable call is blocked while it waits for a retry, or for a busy grain. Such calls must neither fill the memory, nor keep
-// other calls out of it. So each index has capacity for maxFetched blocked calls. Twice a second, the service's loop postpones the
-// excess: it stores a time with each call, which then stays in the ledger like a one-shot reminder. It uses the call's Schedule for
-// that, which is otherwise empty: At is the time, and Tries is the negated number of failed attempts. Earlier releases preserve
-// both fields, and ignore them.
+// other calls out of it. So each index of calls (indexes.go) has capacity in memory for maxFetched blocked calls. Twice a second,
+// the service's loop postpones the excess: it stores a time with each call, which then stays in the ledger like a one-shot
+// reminder. It uses the call's Schedule for that, which is otherwise empty: At is the time, and Tries is the negated number of
+// failed attempts. Earlier releases preserve both fields, and ignore them.
 
 const (
-	// postponeStep is the shortest delay. Times are multiples of it, so that the calls of a grain share their rows.
+	// postponeStep is the shortest delay. Times are multiples of it, so that the calls of a grain share their rows in the index.
 	postponeStep = 5 * time.Second
 	// maxPostponeWrites is how many records are written at a time.
 	maxPostponeWrites = 256
@@ -26,7 +26,7 @@ const (
 
 // markBlocked records that a call is blocked. s.mu is held.
 func (e *entry) markBlocked() {
-	if c := e.cursor; c != nil && e.Post {
+	if c := e.cursor; c != nil && e.Post { // Post marks a durable call
 		c.blocked[e] = struct{}{}
 		c.blockedLoad += e.weight()
 	}

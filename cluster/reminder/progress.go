@@ -6,7 +6,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file defines the progress of a slot and its stored form. watermark.go interprets a progress record, slot.go builds one,
+// This file defines the progress of a slot and its stored form. An exception is a reminder that has a time of its own there. A
+// watermark gives a later time for a part of an index of reminders. watermark.go interprets a progress record, slot.go builds one,
 // and progress_write.go writes it.
 
 // progressState is the number of the state that stores the progress of a slot, under a grain ID that represents the slot.

@@ -10,10 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file writes the progress of slots to the ledger, so that the next holder of a slot neither repeats nor skips ticks.
-// The service's loop does so twice a second for the slots that have changed, Settle before slots move, and Stop at the end.
-// Each write is a compare-and-swap on the version that this silo knows. After a failure, the version is read again and the
-// slot stays dirty.
+// This file writes the progress of slots to the ledger, so that the next silo to serve a slot (its next holder) neither repeats
+// nor skips ticks. The service's loop does so twice a second for the slots that have changed, Settle before slots move, and Stop
+// at the end. Each write is a compare-and-swap on the version that this silo knows. After a failure, the version is read again and
+// the slot stays dirty.
+//
+// The progress records which ticks were delivered, with watermarks for parts of an index (progress.go). A slot is frozen when this
+// silo loses it, which fixes its progress, and is partial while its reminders are still being loaded (slot.go). Service.Holds
+// returns a slot's fencing token, and s.Blocks is the transaction coordinator.
 
 // progressWrite is the encoded progress of a slot, ready to be written.
 type progressWrite struct {

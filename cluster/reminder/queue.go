@@ -2,6 +2,8 @@ package reminder
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
+// An entry is a reminder or a durable call in memory. Its field Post is set for a durable call.
+
 // queueKey identifies a queue: the kind that is called, the number of the method, and whether it has durable calls or ticks.
 type queueKey struct {
 	kind   string

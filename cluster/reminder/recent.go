@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// recentReminders tracks the recurring reminders of a slot that were set so recently that its earlier holders may not have known
-// them.
+// recentReminders tracks the recurring reminders of a slot that were set so recently that its earlier holders, the silos that
+// served it before, may not have known them.
 //
 // A transaction may commit any time after it has set a reminder, and during an upgrade it marks none as unconfirmed (confirm.go).
 // A reminder that has just been committed then looks the same in the ledger as one that has ticked and left memory. So the holder
@@ -27,7 +27,8 @@ func hashOf(grain wire.ID, method uint32) uint64 {
 	return maphash.String(hashSeed, grain.Key()) + uint64(method)
 }
 
-// isNew reports whether a reminder that is not in memory has never ticked. An exception in the progress overrides the result.
+// isNew reports whether a reminder that is not in memory has never ticked. If the slot's stored progress names the reminder
+// individually, that overrides the result.
 func (n *recentReminders) isNew(e *entry) bool {
 	return !isKnownAt(n.since, e) && n.ticked[hashOf(e.grain, e.Method)] != e.Set.UnixNano()
 }

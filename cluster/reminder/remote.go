@@ -26,6 +26,9 @@ import (
 // forwards the answer as change notifications. The service's loop calls load and list. remote also wraps Config.Holds and
 // Config.View, so that it looks like a membership change to the rest of the service when a ledger becomes unavailable, or available
 // again.
+//
+// The service is the reminder Service. Config.Holds reports whether this silo serves a grain, and Config.Blocks is the transaction
+// coordinator. Its method KeeperOf returns the ledger that stores a grain's reminders.
 
 // readTimeout is how long a ledger may take to answer. That is longer than an election.
 const readTimeout = 4 * time.Second
@@ -34,7 +37,7 @@ const readTimeout = 4 * time.Second
 // ledger stays unavailable for a time that doubles, up to maxLedgerBackoff.
 const stableTime, maxLedgerBackoff = 30 * time.Second, time.Minute
 
-// remote is the source if view.Ledgers.Whole is set.
+// remote is the source if the reminders are sharded (view.Ledgers.Whole).
 //
 // A ledger that does not answer counts as unavailable, so that it does not delay the others. holds is then false for its grains,
 // as if this silo did not serve them. When it answers again, the service reads them as after a membership change.
@@ -100,8 +103,8 @@ func (r *remote) choosesSlot(grain wire.ID) bool {
 }
 
 // holds is Config.Holds for the service: it is false for the grains of an unavailable ledger. For some kinds, a grain's first call
-// chooses its slot (wire.KindOptions.ChoosesSlot). The grains of such a slot share its progress, and may be in any ledger. So for
-// those it is false while any ledger is unavailable.
+// chooses its slot (wire.KindOptions.ChoosesSlot). The grains of such a slot share its record of delivered ticks, and may be in
+// any ledger. So for those it is false while any ledger is unavailable.
 func (r *remote) holds(grain wire.ID) (view.Grant, bool) {
 	g, ok := r.Holds(grain)
 	if ok && r.choosesSlot(grain) {
@@ -233,9 +236,9 @@ func (r *remote) resumeLedger(l *followedLedger) (uint64, error) {
 	return pos, err
 }
 
-// readChanges forwards the changes up to the position that it returns. The leader waits up to a second for changes. It answers
-// Lost if it no longer remembers the writes since l.reportedPos. If there are no changes, the cache is cleared unless a load has
-// used it since the previous such answer.
+// readChanges forwards the changes up to the position that it returns. A request with News set is a long poll: the leader waits up
+// to a second for changes. It answers Lost if it no longer remembers the writes since l.reportedPos. If there are no changes, the
+// cache is cleared unless a load has used it since the previous such answer.
 func (r *remote) readChanges(l *followedLedger) (uint64, error) {
 	reply, err := r.read(r.lifetime, l, link.ReadRequest{News: true, Since: l.reportedPos.Load()})
 	if len(reply.States) > 0 {
@@ -279,7 +282,7 @@ func (r *remote) catchUpWith(ctx context.Context, l *followedLedger) error {
 
 	reply, err := r.read(ctx, l, link.ReadRequest{Await: true})
 	for ; err == nil && l.reportedPos.Load() < reply.Position; err = ctx.Err() {
-		r.Views.Lull.Nudge()
+		r.Views.Lull.Nudge() // ends the idle period of a test, so that follow polls
 		backoff.Sleep(ctx, minBackoff)
 	}
 

@@ -14,6 +14,10 @@ import (
 // index periodically instead. Each scan fetches the ticks of a span of time, and skips the crontabs and phases that have none. A
 // phase is the second within its period at which a reminder ticks (see orderOf). The first scan after a membership change cannot
 // skip: it compares each row with the progress of its slot.
+//
+// A row of the index has a sort key (Order) and a summary (Brief). The progress of a slot records which ticks were delivered
+// (progress.go). An entry is a reminder in memory. It is unconfirmed from its commit until its record is rewritten after its first
+// tick (confirm.go). A slot is partial while its reminders are still being loaded.
 
 // maxPagesPerPass is how many pages a cursor reads before the service turns to other work.
 const maxPagesPerPass = 128

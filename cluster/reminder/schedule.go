@@ -168,7 +168,7 @@ func (s *Service) storedSchedule(e *entry) tickSchedule {
 	if strings.HasPrefix(e.row.List, delayIndex) {
 		return oneShotSchedule(later(e.Set, e.Schedule.At))
 	}
-	if e.Post {
+	if e.Post { // a durable call
 		return oneShotSchedule(e.Set)
 	}
 

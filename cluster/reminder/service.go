@@ -23,13 +23,19 @@ import (
 // attempts that are due (startDueAttempts). Twice a second, the loop also writes the progress of slots, and evicts, confirms and
 // postpones work. Attempts and writes run on other goroutines, so ticks do not wait for them. Service.mu guards the entries,
 // slots and queues.
+//
+// Work means ticks and durable calls. An entry is such work in memory, and its field Post is set for a durable call. A cursor
+// reads one of the ledger's indexes of work (horizon.go), and scans read those of recurring reminders (scan.go). The progress of a
+// slot records which ticks were delivered. Its exceptions are the reminders that it lists individually (progress.go). A slot is
+// partial until those are loaded, and frozen once this silo has lost it (slot.go). A sweep removes finished work from the ledger
+// (sweep.go).
 
 // Config holds the dependencies of a service.
 type Config struct {
 	Ledger *commit.Ledger
 	Blocks *txnhost.Coordinator
 	Views  *view.Holder
-	// Holds reports whether this silo serves a grain, and returns the grant of its slot.
+	// Holds reports whether this silo serves a grain, and returns the grant of its slot: the slot and its fencing token.
 	Holds func(id wire.ID) (view.Grant, bool)
 	// View returns the number of the membership on which Holds bases its answers. Views announces that membership a moment later.
 	View  func() uint64
@@ -173,7 +179,7 @@ type entry struct {
 	cursor             *cursor     // the cursor of its index; nil unless the index is loaded lazily
 	fetched            bool        // it counts against the capacity of its index until its first attempt
 	partlyLoaded       bool        // other calls of its grain and index wait in the ledger for capacity
-	unconfirmed        bool        // as last read from the source
+	unconfirmed        bool        // as last read from the source: see confirm.go
 	deactivated        bool        // its grain is always active, and was deactivated during an attempt
 	activationFailures int         // how many of the uncounted failures were failures to activate the grain
 }
@@ -204,7 +210,7 @@ func Start(c Config) *Service {
 	s.lifetime, s.cancel = context.WithCancel(context.Background())
 	s.unwatch = c.Views.Subscribe(s.changes.membershipChanged)
 
-	if ledgers := c.Blocks.Leader.Ledgers; ledgers.Whole {
+	if ledgers := c.Blocks.Leader.Ledgers; ledgers.Whole { // the reminders are sharded
 		s.followLedgers(ledgers.Count)
 	} else {
 		s.Ledger.Watch(wire.ReminderState, s.reportChange)

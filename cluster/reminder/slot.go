@@ -11,6 +11,10 @@ import (
 // This file holds a silo's state of one slot that it serves, and builds the slot's progress from that state. Service.mu guards
 // all of it. A slot is partial from the time it moves to this silo, or the membership changes, until completeSlots. It is frozen
 // when the silo loses it: the progress of that moment is kept, because the entries then leave memory.
+//
+// The progress records which ticks were delivered: up to a slot-wide time, up to later times (watermarks) for parts of an index,
+// and up to individual times for the reminders that are its exceptions (progress.go). An entry is a reminder or a durable call in
+// memory. The holder of a slot is the silo that serves it.
 
 // slotKey identifies a slot. Each kind has its own progress for it.
 type slotKey struct {

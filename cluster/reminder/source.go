@@ -11,7 +11,7 @@ import (
 
 // source is where a service reads reminders. It may lag, but it never returns an older state than before, and it reports each
 // later change to Service.reportChange. Work that a failed read has omitted never counts as delivered: either the ledger has
-// halted, or Holds and View have changed.
+// halted, or Config.Holds and Config.View have changed, as when this silo loses the slot.
 type source interface {
 	load(ctx context.Context, grain wire.ID) (commit.Attempt, []byte, error)
 	list(q commit.ListQuery) (commit.ListPage, error)

@@ -3,8 +3,9 @@ package reminder
 import "github.com/martinelli-go/martinelli/grains/wire"
 
 // While a ledger does not answer, as during an election, its grains leave memory although their slots stay on this silo. A tick
-// that is running then may still run when its reminder is loaded again. The new entry must not deliver that tick a second time.
-// So it becomes the successor of the old entry: it counts as busy, and recordResult gives it the result of the old entry's attempt.
+// that is running then may still run when its reminder is loaded again. The new entry, the reminder's state in memory, must not
+// deliver that tick a second time. So it becomes the successor of the old entry: it counts as busy, and recordResult gives it the
+// result of the old entry's attempt.
 
 // reminderKey identifies a reminder among those of all grains.
 type reminderKey struct {
@@ -19,7 +20,7 @@ type droppedTicks map[reminderKey]*entry
 
 // remember records an entry that is being dropped, if its tick runs.
 func (d droppedTicks) remember(e *entry) {
-	if e.busy && !e.Post && !e.IsAlwaysActive() {
+	if e.busy && !e.Post && !e.IsAlwaysActive() { // Post marks a durable call
 		d[e.key()] = e
 	}
 }
@@ -36,7 +37,7 @@ func (d droppedTicks) forget(e *entry) {
 func (d droppedTicks) hasPredecessor(e *entry) bool {
 	old := d[e.key()]
 
-	return old != nil && old.slot.token == e.slot.token
+	return old != nil && old.slot.token == e.slot.token // the fencing token changes when the slot moves
 }
 
 // link makes a new entry the successor of its predecessor.

@@ -15,9 +15,9 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file removes finished durable calls and one-shot reminders from the ledger. A grain drops them with each change of its
-// reminders: see wire.ReminderKeeper. For grains that make no such change, the attempt's goroutine sweeps, with at most one sweep
-// per grain at a time. Until then, the set Service.finished keeps this silo from delivering the work again.
+// This file removes finished durable calls and one-shot reminders from the ledger, which is called a sweep. A grain drops them
+// with each change of its reminders: see wire.ReminderKeeper. For grains that make no such change, the attempt's goroutine sweeps,
+// with at most one sweep per grain at a time. Until then, the set Service.finished keeps this silo from delivering the work again.
 
 // turnTimeout is how long a sweep waits for the grain's turn. Then it writes to the ledger itself, which makes a transaction that
 // has read the reminders run again.
@@ -87,6 +87,8 @@ func (s *Service) awaitSagaCommit(e *entry) {
 	if _, local := s.source.(replica); local && e.isSaga() {
 		ctx, cancel := context.WithTimeout(s.lifetime, flushEvery)
 		defer cancel()
+
+		// Decided returns a log position that includes all commits of this silo's transaction coordinator.
 		_ = s.Applied(ctx, s.Blocks.Decided()) // the sweep is correct either way
 	}
 }
@@ -180,6 +182,7 @@ func (s *Service) rewrite(ctx context.Context, grain wire.ID, change func(wire.R
 			return nil
 		}
 
+		// Replacing returns a write that deletes the record if it is empty, provided that all silos support that.
 		_, err = s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{s.Blocks.Replacing(key, wire.ReminderCodec.Append(nil, all))})
 		if err == nil {
 			return nil
@@ -195,7 +198,8 @@ func (s *Service) rewrite(ctx context.Context, grain wire.ID, change func(wire.R
 	}
 }
 
-// sweepLeaving removes the finished work of the grains for which isLeaving is true. Their next holder would repeat that work.
+// sweepLeaving removes the finished work of the grains for which isLeaving is true. The next silo to serve them would repeat that
+// work.
 func (s *Service) sweepLeaving(ctx context.Context, isLeaving func(wire.ID) bool) {
 	var removing sync.WaitGroup
 	for _, grain := range s.finished.all() {

@@ -7,9 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// The previous holder of a slot writes its progress to the ledger, and then releases the slot in the membership. The ledger and
-// the membership are separate Raft logs, so a silo can gain a slot before its replica of the ledger has that progress. It would
-// then repeat the last ticks.
+// The previous holder of a slot, the silo that served it, writes its progress (which ticks were delivered) to the ledger, and then
+// releases the slot in the membership. The ledger and the membership are separate Raft logs, so a silo can gain a slot before its
+// replica of the ledger has that progress. It would then repeat the last ticks.
 
 const (
 	// HandoverTimeout is how long each of the two holders of a moving slot waits for the ledger. After that, ticks may be repeated.
@@ -25,7 +25,7 @@ type takeover struct {
 }
 
 // awaitProgress waits until this silo's replica has what the previous holder of a slot has written. It asks the leader at most
-// once per membership. The progress is not read at the leader, because it could then have exceptions for reminders that the
+// once per membership. The progress is not read at the leader, because it could then name reminders that the
 // replica does not have yet. Only the loop calls it, without s.mu.
 func (s *Service) awaitProgress(g view.Grant) {
 	current := s.View()
@@ -51,7 +51,7 @@ func (s *Service) awaitProgress(g view.Grant) {
 	s.takeover.view = current
 }
 
-// knowsSlot reports whether the progress of a slot has been read under this grant.
+// knowsSlot reports whether the progress of a slot has been read under the fencing token of g.
 func (s *Service) knowsSlot(g view.Grant) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

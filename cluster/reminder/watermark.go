@@ -16,6 +16,10 @@ import (
 // writerKnownUpTo is the time up to which the writer had seen all commits, and the writer knew the reminders that were set more
 // than maxCommitDelay before that time. Slots use these rules to build their progress, and initEntry uses them to find the first
 // tick of a reminder that it loads.
+//
+// An entry is a reminder in memory, and its field Set is when the reminder was set. An exception gives one reminder a time of its
+// own in the record. An unconfirmed reminder (confirm.go) is covered only by an exception. A slot is partial while its reminders
+// are still being loaded.
 
 // watermark records that the ticks of a method were delivered up to upTo, for the reminders before the scan position (order, key)
 // in its index. Its writer knew all reminders that were committed by the time in the field writerKnownUpTo. A progress record has

@@ -54,14 +54,14 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	if !id.IsZero() {
 		c.ID = id
 		c.Retry = true
-		c.earlier = calling.Known
+		c.earlier = calling.Known // an earlier attempt may have run, and the application knows that
 	}
 
 	att, err := e.attemptOf(ctx)
 	switch {
 	case c.Method.OneWay && wire.BlockOf(ctx) != nil:
 		return c.fail(ctx, wire.ErrOneWayInBlock)
-	case ctx.Err() != nil:
+	case ctx.Err() != nil: // wire.Ended returns the error of a call whose context has ended
 		return c.earlier.Judge(wire.Ended(ctx, to, c.Method.Name), to, inv, c.ID)
 	case err != nil:
 		return c.fail(ctx, err)
@@ -131,7 +131,7 @@ func (e *engine) deliver(ctx context.Context, c *call) (callID wire.BlockID, _ e
 			c.ID = callID
 		}
 
-		c.Answered = e.ids.Answered(c.ID)
+		c.Answered = e.ids.Answered(c.ID) // the ledger may forget the outcomes of the ids up to this one
 		reply, err := sess.request(ctx, session.ServiceCalls, session.Calls, &c.Request)
 		sess.endRequest()
 

@@ -13,8 +13,9 @@ import (
 )
 
 // On a client or a device, the application's calls, transactions, reads and writes all go through the engine. This file contains
-// what they share: getting a session from the link (acquireSession), and repeating a request in the next session (request). The
-// operations themselves are in calls.go, transactions.go, variables.go and observers.go.
+// what they share: getting a session, one connection to a silo, from the link that maintains it (acquireSession), and repeating a
+// request in the next session (request). The operations themselves are in calls.go, transactions.go, variables.go and
+// observers.go.
 
 // engine is the wire.Engine of a link.
 type engine struct {
@@ -43,7 +44,8 @@ func (e *engine) attach(sess *siloSession) {
 	e.resume(sess)
 }
 
-// close waits for one-way calls, ends the observers, and releases this node's client number, the prefix of its ids (ids.go).
+// close waits for one-way calls, ends the observers (callbacks that grains call), and releases this node's client number, the
+// prefix of its ids (ids.go).
 func (e *engine) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), calling.CloseTime)
 	defer cancel()
@@ -77,7 +79,8 @@ func (e *engine) acquireSession(ctx context.Context) (*siloSession, error) {
 
 	l.skipBackoff()
 	for {
-		// A refusal counts only if a round that began after this call has received it: the user may have logged in since.
+		// A refusal counts only if a round of connection attempts that began after this call has received it: the user may have
+		// logged in since.
 		sess, err := l.await(waitCtx, func(cause error) bool { return l.lastFailedRound > roundAtStart && isPermanent(cause) })
 		if err != nil {
 			if _, cause := l.State(); cause != nil && ctx.Err() == nil {
@@ -128,7 +131,7 @@ func (e *engine) Follow(ctx context.Context, node string) (wire.Followed, error)
 	if e.link.config.Follow == nil {
 		return nil, fmt.Errorf("view %s: this node follows no views: %w", node, wire.ErrUnsupported)
 	}
-	if err := e.Barred(); err != nil { // this node's copies of views are no longer updated
+	if err := e.Barred(); err != nil { // the silos belong to another cluster, so this node's copies of views are no longer updated
 		return nil, err
 	}
 

@@ -20,6 +20,8 @@ func (n *siloSession) Register(ctx context.Context) (wire.BlockID, error) {
 	if err != nil {
 		return wire.BlockID{}, err
 	}
+
+	// The sequence numbers begin after reply.Trail.
 	return wire.BlockID{Client: reply.Number, Seq: reply.Trail}, reply.Error
 }
 

@@ -222,7 +222,7 @@ func (l *Link) maintain() {
 			// If the silo has stopped answering or has refused the session, the next round begins with the next URL.
 			err = l.stayOnline(sess)
 			if !errors.Is(err, session.ErrSilent) && !errors.As(err, new(*Refused)) {
-				next = (next + len(l.urls) - 1) % len(l.urls) // The same silo first: it has this node's observers.
+				next = (next + len(l.urls) - 1) % len(l.urls) // The same silo first: it has this node's observers (callbacks for grains).
 			}
 			if time.Since(onlineSince) > time.Second { // Sessions that end at once count as one outage.
 				outageStart = time.Now()
@@ -259,7 +259,7 @@ func backoff(outage time.Duration, cause error) time.Duration {
 // refusal is a *Refused, or an error of Config.Attach that reports whether it is permanent.
 type refusal interface {
 	error
-	Lasting() bool
+	Lasting() bool // whether it is permanent
 }
 
 func isPermanent(err error) bool {
@@ -442,7 +442,7 @@ func offlineError(operation string, err error) error {
 // endedError returns the state of a link whose session has ended.
 func endedError(sess *siloSession) error {
 	cause := context.Cause(sess.Context())
-	if errors.Is(cause, wire.ErrUnknown) { // The state must mean "not sent" (ErrOffline), so strip wire.ErrUnknown.
+	if errors.Is(cause, wire.ErrUnknown) { // The state must mean "not sent" (ErrOffline), so strip wire.ErrUnknown and its text.
 		cause = errors.New(wire.WithoutFate(cause.Error()))
 	}
 	return offlineError("the session has ended", cause)

@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Grains cannot reach a node that has no listening port. So each observer of this node has a proxy at the silo, and grains call
-// the proxy. The proxy's calls arrive as notifications. The silo keeps the proxies for some seconds after a session has ended.
-// The next session takes them over by presenting the random key under which they were registered (see reattachProxies). If that
-// fails, the observers end, and Config.ObserversLost is called.
+// An observer is a callback that grains can call. Grains cannot reach a node that has no listening port. So each observer of this
+// node has a proxy at the silo, and grains call the proxy. The proxy's calls arrive as notifications. The silo keeps the proxies
+// for some seconds after a session has ended. The next session takes them over by presenting the random key under which they were
+// registered (see reattachProxies). If that fails, the observers end, and Config.ObserversLost is called.
 
 // observers holds this node's observers, by the numbers that the node has assigned to them.
 type observers struct {
@@ -52,7 +52,7 @@ func (e *engine) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), 
 	number := o.add(calling.NewObserver(e.link.lifetime, handler, OrDiscard(e.link.config.Logger)))
 	stop = sync.OnceFunc(func() {
 		o.remove(number)
-		go e.forget(number)
+		go e.deleteProxy(number)
 	})
 
 	reply, err := sess.request(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Observe, Observer: number, Key: o.key})
@@ -68,7 +68,7 @@ func (e *engine) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), 
 	return reply.Observer, stop, nil
 }
 
-// Tell implements wire.ObserverHost.
+// Tell implements wire.ObserverHost. It would call an observer, which clients and devices cannot do.
 func (e *engine) Tell(context.Context, wire.ObserverRef, wire.Told) error {
 	return fmt.Errorf("only grains and services call observers: %w", wire.ErrUnsupported)
 }
@@ -110,8 +110,8 @@ func (o *observers) clear() bool {
 	return hadAny
 }
 
-// forget ends a proxy. If the silo does not receive the request, the proxy's next call makes this node repeat it.
-func (e *engine) forget(number uint64) {
+// deleteProxy ends a proxy. If the silo does not receive the request, the proxy's next call makes this node repeat it.
+func (e *engine) deleteProxy(number uint64) {
 	ctx, cancel := calling.Bounded(e.link.lifetime)
 	defer cancel()
 	_, _ = e.request(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Forget, Observer: number}, true)
@@ -179,7 +179,7 @@ func (e *engine) handleObserverCall(b []byte) error {
 		return err
 	}
 
-	t, err := wire.DecodeTold(r.Body)
+	t, err := wire.DecodeTold(r.Body) // a wire.Told is one call of an observer
 	if err != nil {
 		return fmt.Errorf("a call of an observer: %w", err)
 	}
@@ -189,9 +189,9 @@ func (e *engine) handleObserverCall(b []byte) error {
 	defer o.mu.Unlock()
 
 	if observer := o.byNumber[r.Observer]; observer != nil {
-		observer.Tell(t)
+		observer.Tell(t) // queues the call
 	} else {
-		go e.forget(r.Observer)
+		go e.deleteProxy(r.Observer)
 	}
 
 	return nil

@@ -44,6 +44,7 @@ func (e *engine) sendOneWay(ctx context.Context, c *call) error {
 			err = &wire.CallError{To: c.To, Cause: err}
 		}
 
+		// Judge turns "not executed" into wire.ErrUnknown if an earlier attempt may have run.
 		e.outbox.End(c.To, len(c.Body), c.earlier.Judge(err, c.To, c.inv, c.ID))
 	}()
 

@@ -56,7 +56,7 @@ func (n *siloSession) leave(context.Context, []byte) ([]byte, error) {
 
 // checkSize returns an error if the silo would refuse arguments or an operation of that size.
 func (n *siloSession) checkSize(size int) error {
-	if n.MaxMessage > 0 && size > n.MaxMessage+protocol.Slack {
+	if n.MaxMessage > 0 && size > n.MaxMessage+protocol.Slack { // Slack is the margin that the silo allows
 		return fmt.Errorf("%d bytes, of %d at most: %w: %w", size, n.MaxMessage, wire.ErrTooLarge, wire.ErrNotExecuted)
 	}
 	return nil
@@ -68,6 +68,7 @@ func (n *siloSession) request(ctx context.Context, service session.Service, clas
 		return nil, err
 	}
 
+	// Insist sends the request, and retries it while a quota refuses it.
 	b, err := n.Insist(ctx, service, class, r.Append(make([]byte, 0, 128+len(r.Body))))
 	if err != nil {
 		return nil, err

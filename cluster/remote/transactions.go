@@ -92,13 +92,13 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 	ctx, abandon := context.WithCancel(ctx) // The request must end if the function panics.
 	defer abandon()
 
-	// The transaction runs a second time only if the ledger has forgotten this node's client number (ErrClientGone). The next id
-	// then gets a new number.
+	// The transaction runs a second time only if the ledger has forgotten this node's client number, the prefix of its transaction
+	// ids (ErrClientGone). The next id then gets a new number.
 	for renewed := false; ; renewed = true {
 		id, err := e.atomic(ctx, c)
 		// The error does not give the id to the application, so nobody will ask for its outcome.
 		if !wire.AsksAbout(err, id) {
-			e.ids.Answer(id)
+			e.ids.Answer(id) // acknowledges the id, so that the ledger may forget its outcome
 		}
 
 		if renewed || !errors.Is(err, wire.ErrClientGone) || !errors.Is(err, wire.ErrAborted) {
@@ -110,7 +110,7 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 			return err
 		}
 
-		e.ids.Gone(id.Client) // This node was idle for a long time. Nothing under that id has taken effect.
+		e.ids.Gone(id.Client) // Discard the number: this node was idle for a long time. Nothing under that id has taken effect.
 	}
 }
 
@@ -138,7 +138,7 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 	go func() { // It ends with ctx, also if the function panics.
 		defer close(decided)
 
-		r := &protocol.Request{ID: id, Answered: e.ids.Answered(id)}
+		r := &protocol.Request{ID: id, Answered: e.ids.Answered(id)} // the ledger may forget the outcomes up to Answered
 		if c.ReadOnly {
 			r.Op = protocol.Read
 		}
@@ -220,8 +220,8 @@ func (a *attempt) run(ctx context.Context, c wire.Closure, cancellations *callin
 	return answer.Status == 0 && answer.Error == nil, funcErr
 }
 
-// abortedError returns the error of a transaction that the silo has definitely not submitted. It strips wire.ErrUnknown from err:
-// a request may have arrived, but the transaction is not in doubt.
+// abortedError returns the error of a transaction that the silo has definitely not submitted. It strips wire.ErrUnknown and its
+// text (WithoutFate) from err: a request may have arrived, but the transaction is not in doubt.
 func abortedError(ctx context.Context, operation string, err error) error {
 	if errors.Is(err, wire.ErrUnknown) {
 		err = errors.New(wire.WithoutFate(err.Error()))

@@ -11,9 +11,9 @@ import (
 )
 
 // This node keeps no replica: each read and write of a variable is a request that the silo passes to replicas. The request
-// carries the options of the context (wire.Consistency). Session is the session token, whose entries record what the
-// reader has seen. Tail is the cursor of a watcher, which gets the changes (novelties) after that cursor. Once is the id of a
-// write that must take effect only once.
+// carries the options of the context (wire.Consistency). Session is the session token, whose entries (Stamps) record what the
+// reader has seen. Tail is the cursor of a watcher (Trail and Number), which gets the changes (novelties) after that cursor. Once
+// is the id of a write that must take effect only once.
 //
 // A write with an id takes two requests. The first writes nothing, and gets the list of replicas (protocol.Choose). The second names
 // one of them in Request.Only. So this node knows which replica may have the write, even if no reply comes. It records that

@@ -10,6 +10,11 @@ import (
 
 // This file is the contract between a Machine and its host. The host supplies the states (Object, Config), gives each Input
 // to Machine.Step, and carries out the Effects that Step returns.
+//
+// A neighbour, or peer, is a node that this one replicates with. Each gets an ordered stream of novelties (see Object.Join), and
+// its window holds those that it has not acknowledged. A pass is one anti-entropy comparison of all variables that this node
+// shares with a neighbour, and a repair sends what differs. With many replicas, novelties travel along broadcast trees, and some
+// neighbours get only an announcement of a novelty's id.
 
 // Object is the state of one variable. The machine calls it only during Step, so any code of the host that reads or changes it
 // must hold the lock that guards Step. No method may retain or change its argument, and returned slices are not changed
@@ -118,7 +123,7 @@ type (
 		Key     wire.ID
 		Novelty []byte
 		// Spare means that the novelty is redundant: the neighbours usually get it another way, too. A busy stream batches such
-		// novelties into one message. That delays each by at most 25 ms and one Tick. If there are more than two replica peers,
+		// novelties into one message. That delays each by at most 25 ms and one Tick. If more than two neighbours hold the variable,
 		// they are sent only announcements.
 		Spare bool
 	}
@@ -196,8 +201,8 @@ type (
 		Repair    bool
 		Stateless bool
 	}
-	// Log asks the host to make a received novelty durable, and then to answer with Logged. Tickets count from 1, and one Logged
-	// may answer many.
+	// Log asks the host to make a received novelty durable, and then to answer with Logged. A ticket is the sequence number of
+	// this effect. Tickets count from 1, and one Logged may answer many.
 	Log struct {
 		Key     wire.ID
 		Novelty []byte

@@ -102,7 +102,8 @@ func (m *Machine) reachedByAll(deltas []Delta) bool {
 	return !slices.ContainsFunc(m.sortedPeers, func(p *peer) bool { return !p.logProgress.hasAll(deltas) })
 }
 
-// releaseApplied ends the wait of the oldest deltas. It forwards them as redundant novelties to the neighbours that lack them.
+// releaseApplied ends the wait of the oldest deltas. It forwards them to the neighbours that lack them. They are marked as
+// redundant, because those neighbours usually get them from the log too, so they may wait to be batched.
 func (m *Machine) releaseApplied() {
 	a := m.applied.pop()
 	m.applied.bytes -= a.bytes
@@ -124,7 +125,7 @@ func (m *Machine) releaseApplied() {
 		}
 
 		if e := m.entry(d.Key, m.cfg.Self); e != nil {
-			// disseminate skips the neighbours in otherHolders. true marks the novelty as redundant.
+			// disseminate skips the neighbours in otherHolders. true marks the delta as redundant.
 			m.disseminate(unloggedNovelty{entry: e, novelty: d.Bytes, from: m.cfg.Self, otherHolders: holders}, true)
 		}
 	}

@@ -15,6 +15,12 @@ import (
 // waits in Machine.announcements. The announcement is dropped if the root, the node where the novelty began, has the same replica
 // peers as this node, and meanwhile declares the novelty stable, which means that all of them have logged it. Otherwise a Tick
 // sends it (releaseDue), and answerGrafts answers a neighbour that asks for the payload.
+//
+// A novelty is the part of a delta that was new to a state. It is redundant if the neighbours usually get it another way too. The
+// replica peers of a variable are the neighbouring nodes that hold it too. A stream is the ordered sequence of frames to one
+// neighbour, and its window holds the unacknowledged ones. The trees follow Plumtree: an eager link carries payloads and a lazy
+// link announcements. A graft makes a link eager, and a prune makes it lazy. m.hooks inject faults in tests, and are off
+// otherwise.
 
 const (
 	// maxFlooded is the number of replica peers up to which a node starts no tree. Among three nodes a tree would save two frames,
@@ -98,7 +104,7 @@ func (m *Machine) disseminate(l unloggedNovelty, redundant bool) {
 	}
 
 	if f.broadcast != nil {
-		// For up to two periods of Config.Retry, periodic passes expect this variable to differ: see shouldPostpone.
+		// For up to two periods of Config.Retry, periodic anti-entropy passes expect this variable to differ: see shouldPostpone.
 		e.busyUntil = m.retryPeriod() + 2
 	}
 

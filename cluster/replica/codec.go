@@ -197,8 +197,9 @@ func (k *kinds) decodeFrame(b []byte) (frame, error) {
 	return f, err
 }
 
-// appendFrames encodes a batch's frames in order. An announcement is only the id of its broadcast, in the field fieldLazy. An end
-// marker is an empty element of field n, and any other frame is a payload there. addFrame decodes all three.
+// appendFrames encodes a batch's frames in order. An announcement (a lazy frame) is only the id of a delta that is broadcast, in
+// the field fieldLazy. An end marker, which signals the end of a comparison or a repair, is an empty element of field n, and any
+// other frame is a payload there. addFrame decodes all three.
 func (k *kinds) appendFrames(b []byte, n protowire.Number, frames []frame) []byte {
 	for _, f := range frames {
 		switch {
@@ -261,8 +262,8 @@ func addSums(all []uint64, f wire.Field) ([]uint64, error) {
 	return all, nil
 }
 
-// check rejects a request without ranges, or with ranges beyond the last position. Each sum covers one range of 1<<shift
-// positions, and the first range contains lo.
+// check rejects a request without ranges, or with ranges beyond the last position (the hash of a key). Each sum covers one range
+// of 1<<shift positions, and the first range contains lo.
 func (s *sums) check() error {
 	if n := uint64(len(s.sums)); n == 0 || n-1 > math.MaxUint64>>s.shift-s.lo>>s.shift {
 		return errRange

@@ -3,9 +3,9 @@ package replica
 // Contents describes what the message of a Send carries, for measurements.
 type Contents struct {
 	Deltas          [][]byte // they alias the message
-	Announcements   int
+	Announcements   int      // ids of deltas that are sent without their payloads
 	Acknowledgement bool
-	Note            bool // it is a control message: it grafts, prunes, declares a broadcast stable, or answers a graft
+	Note            bool // it is a control message of the broadcast trees (Plumtree): see treeControl
 	Comparison      bool // it has sums, hashes or digests
 }
 

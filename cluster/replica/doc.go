@@ -111,7 +111,7 @@
 //   - The stream from the neighbour has the id inStream. The frames below expected are processed, and those below durable are
 //     logged.
 //   - pass is the comparison that this side drives. It puts the variables that differ into dirty.
-//   - A dirty variable moves to a request in openRequests, until the answer arrives. It is in stuck if it cannot be repaired, or
+//   - A dirty variable moves to a request in openRequests, until the answer arrives. It is in unrepaired if it cannot be repaired, or
 //     if the neighbour's host is sending it in chunks. It is in transferring while this node's host sends it in chunks.
 //
 // Handlers call touch for the peers that may have something to send. Step ends by calling sendDue for each of those peers.

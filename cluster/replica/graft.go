@@ -8,6 +8,10 @@ import (
 // id, an announcement. recordPayload remembers the ids of payloads, and prunes a link that brings a duplicate. await delays the
 // stream's acknowledgement until an announced payload has arrived, from any neighbour. If none arrives, a Tick grafts: it asks an
 // announcer for the payload (tickTrees). Grafts and prunes travel in control messages, outside the stream.
+//
+// The trees follow Plumtree. A broadcast is a delta that travels along the tree of its root, the node where it began. It is stable
+// once the root has declared that all its replica peers, the neighbours that hold the variable too, have logged it. A stream is
+// the ordered sequence of frames from one neighbour.
 
 const (
 	// maxSeen is the number of ids in each of the two generations of Machine.seen, which remembers recent broadcasts. An id that
@@ -52,9 +56,9 @@ func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *bro
 		return nil
 	}
 
-	// Update the root's tree. A redundant novelty has no tree (see rootless). The root itself, or a neighbour that supplies what
-	// was missing, becomes this node's parent, which is never pruned. Any other neighbour is pruned if it brings a duplicate from
-	// the same root.
+	// Update the root's tree. A delta that every node gets independently has no tree (see rootless). The root itself, or a
+	// neighbour that supplies what was missing, becomes this node's parent, which is never pruned. Any other neighbour is pruned
+	// if it brings a duplicate from the same root.
 	switch root := f.broadcast.root; {
 	case root == rootless:
 	case root == p.incarnationHash || fromGraft && known == nil:
@@ -86,14 +90,14 @@ func (m *Machine) await(p *peer, id uint64) bool {
 		return false
 	}
 
-	if !m.hooks.ackAnnounced.On() {
+	if !m.hooks.ackAnnounced.On() { // only tests turn this on
 		p.awaited.push(awaited{p.expected, id})
 	}
 
 	return true
 }
 
-// stopAwaiting forgets the announcements of a neighbour that no longer keeps their payloads. A repair or a pass follows.
+// stopAwaiting forgets the announcements of a neighbour that no longer keeps their payloads. A repair or an anti-entropy pass follows.
 func (m *Machine) stopAwaiting(p *peer) {
 	p.awaited.clear()
 	m.missing.Forget(p.id)

@@ -365,7 +365,8 @@ func (c *cluster) describe() (text string) {
 		text += fmt.Sprintf("%v idle=%v vars=%d logging=%d", id, h.m.Idle(), h.m.Len(), h.m.unlogged.len())
 		for _, p := range h.m.sortedPeers {
 			text += fmt.Sprintf("\n   %v%v up=%v window=%d (%d..%d..%d) dirty=%d asked=%d stuck=%d in=%d/%d gaps=%d pass=%+v", p.id, p.incarnation,
-				p.up, p.window.len(), p.base, p.sent, p.next, p.dirty.len(), len(p.openRequests), len(p.stuck), p.durable, p.expected, len(p.gaps), p.pass)
+				p.up, p.window.len(), p.base, p.sent, p.next, p.dirty.len(), len(p.openRequests), len(p.unrepaired),
+				p.durable, p.expected, len(p.earlyBatches), p.pass)
 		}
 
 		text += "\n"

@@ -9,8 +9,12 @@ import (
 )
 
 // This file holds the machine's variables. Each has an entry, which is found by its key, or by its position: a hash of its
-// kind and key. An index sorts entries into buckets by position, so that a pass (pass.go) can compare the same range on two
-// nodes. Each kind has an index, and the machine has one of all kinds.
+// kind and key. An index sorts entries into buckets by position, so that an anti-entropy pass (pass.go) can compare the same range
+// on two nodes. Each kind has an index, and the machine has one of all kinds.
+//
+// A novelty is the part of a delta that was new to a state. The replica peers of a variable are the neighbouring nodes that hold
+// it too. A variable is unloaded while only its key and hash are in memory (unload.go), and counted while its hash is in the
+// per-neighbour sums of its kind (kinds.go).
 
 // entry is one variable.
 type entry struct {
@@ -25,7 +29,7 @@ type entry struct {
 	replicaPeers []*peer // sorted by id
 	generation   uint64  // the kind's generation for which replicaPeers was computed; see kind.generation
 
-	redundantHash uint64 // the hash of its last redundant novelty, so that a neighbour's copy of it is not joined; 0: none
+	redundantHash uint64 // the hash of its last novelty with Local.Spare, so that a neighbour's copy of it is not joined; 0: none
 	hash          uint64 // the object's hash when it was last computed
 	hashed        bool   // hash is up to date
 	counted       bool   // hash is in the sums of its kind, if generation is the kind's

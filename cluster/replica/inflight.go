@@ -17,6 +17,10 @@ import (
 // isPendingDuplicate and clearDuplicateFrames likewise avoid sending a neighbour a delta that it has itself sent to this node.
 // That happens when two frames with the same delta travel in opposite directions. All searches are bounded. A frame that they miss
 // costs only a duplicate. Without Config.Empty, which creates empty objects, only isPendingDuplicate works.
+//
+// A novelty is the part of a delta that was new to a state. A stream is the ordered sequence of frames, mostly novelties, to or
+// from one neighbour. Its window holds the unacknowledged frames. A digest summarizes a state, and a repair sends the delta that
+// this state lacks.
 
 const (
 	// maxRecent is how many frames are remembered of each direction. They expire after Config.Retry.

@@ -8,11 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the first step of a pass: finding the kinds that differ between two nodes. For each kind and neighbour, a
+// This file is the first step of an anti-entropy pass: finding the kinds that differ between two nodes. For each kind and neighbour, a
 // node keeps the sum of the state hashes of the variables that the two share. A change takes its variable out of the sums
 // (uncount). The next comparison hashes it, and adds it again (count). One side sends its sums (askTotals), and the other
 // names the kinds that differ (onTotals). So idle nodes compare everything with one small message, however many variables
 // they have.
+//
+// The replica peers of a variable are the neighbouring nodes that hold it too, as Config.Shares reports. A variable's position is
+// the hash of its kind and key. A variable is unloaded while only its key and hash are in memory.
 
 // kind holds the variables of one kind.
 type kind struct {

@@ -21,7 +21,7 @@ func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 		return l
 	}
 
-	l = Lag{Changes: p.window.len(), Bytes: p.bytes, Variables: p.dirty.len() + len(p.stuck) + len(p.transferring)}
+	l = Lag{Changes: p.window.len(), Bytes: p.bytes, Variables: p.dirty.len() + len(p.unrepaired) + len(p.transferring)}
 	for _, q := range p.openRequests {
 		l.Variables += len(q.variables)
 	}
@@ -33,7 +33,7 @@ func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 	return l
 }
 
-// Mark records where the stream to a neighbour ended at some moment, for [Machine.Delivered].
+// Mark records where the ordered stream of changes to a neighbour ended at some moment, for [Machine.Delivered].
 type Mark struct {
 	neighbour    machine.NodeID
 	stream, next uint64

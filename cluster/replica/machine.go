@@ -20,6 +20,12 @@ import (
 // neighbour's delta is joined at once (join), and its novelty goes to the host as a Log effect. Only when the host answers Logged
 // is the novelty reported as Changed, forwarded and acknowledged (onLogged). Handlers call touch for the neighbours that may have
 // something to send, and Step ends by calling sendDue (stream.go) for each of them.
+//
+// A novelty is the part of a delta that was new to a state. A ticket is the sequence number of a Log effect. A pass is one
+// anti-entropy comparison of all variables that this node shares with a neighbour. A broadcast is a delta that travels along a
+// tree (Plumtree), whose root is the node where it began. Some neighbours get only an announcement of its id, and request the
+// payload with a graft. The replica peers of a variable are the neighbouring nodes that hold it too. A stream is the ordered
+// sequence of frames to one neighbour, and its window holds the unacknowledged ones.
 
 // Machine synchronises the variables of one node with its neighbours. See the package's documentation for
 // what it does and package machine for how it is driven.
@@ -48,7 +54,7 @@ type Machine struct {
 	seenUntil       time.Duration                        // when seen next forgets its older half
 	missing         tree.Missing[uint64, machine.NodeID] // announced payloads that have not arrived, and the neighbours that have them
 
-	logProgress logProgress // this node's position in the common log
+	logProgress logProgress // this node's position in the log that all nodes apply: see applied.go
 	applied     appliedQueue
 
 	hooks hooks
@@ -162,11 +168,11 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 		}
 	case PeerRemoved:
 		m.peerRemoved(in.ID)
-	case Replaced:
+	case Replaced: // the placement of variables has changed
 		m.replaced(in)
 	case Evicted:
 		for _, p := range m.sortedPeers {
-			delete(p.stuck, in.Key)
+			delete(p.unrepaired, in.Key)
 			delete(p.transferring, in.Key)
 		}
 
@@ -175,7 +181,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 		} else if k := m.kinds[in.Key.Kind()]; k != nil {
 			m.dropUnloaded(k, in.Key)
 		}
-	case Brought:
+	case Brought: // the host has finished a transfer in chunks
 		if p, e := m.peers[in.Peer], m.existingEntry(in.Key, in.Peer); p != nil && e != nil {
 			delete(p.transferring, in.Key)
 			m.markDirty(p, e)
@@ -223,7 +229,7 @@ func (m *Machine) join(p *peer, e *entry, f frame, fromGraft bool) []byte {
 	delta := f.delta
 	bc := m.recordPayload(p, e, f, fromGraft)
 
-	// Skip the join if the state has exactly this delta: as its last redundant novelty, or as one that waits for the log.
+	// Skip the join if the state has exactly this delta: as its last novelty with Local.Spare, or as one that waits for the log.
 	if e.redundantHash != 0 && e.redundantHash == xxh3.Hash(delta) || m.isPendingDuplicate(p, e, delta) {
 		return nil
 	}
@@ -378,10 +384,10 @@ func (m *Machine) replaced(in Replaced) {
 // being transferred in chunks (Large) or cannot be (Failed).
 func (m *Machine) Synced(id machine.NodeID) bool {
 	p := m.peers[id]
-	// caughtUp is the last ticket at the end of the pass. syncPoint is the position in the neighbour's stream before which its
+	// caughtUpTicket is the last ticket at the end of the pass. syncPoint is the position in the neighbour's stream before which its
 	// answers have omitted frames.
-	return p != nil && p.pass.complete && p.dirty.len() == 0 && len(p.openRequests) == 0 && len(p.stuck)+len(p.transferring) == 0 &&
-		m.logged >= p.caughtUp && p.isDurableBefore(p.syncPoint)
+	return p != nil && p.pass.complete && p.dirty.len() == 0 && len(p.openRequests) == 0 && len(p.unrepaired)+len(p.transferring) == 0 &&
+		m.logged >= p.caughtUpTicket && p.isDurableBefore(p.syncPoint)
 }
 
 // Idle reports whether nothing is in progress: every neighbour is synced, and has acknowledged all that it was sent. Neighbours

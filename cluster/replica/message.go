@@ -10,6 +10,11 @@ import (
 // This file declares the messages between two machines. The pb tags generate format_gen.go, and codec.go has the handwritten
 // parts. A stream uses batch and ack, and trees add treeControl. A pass makes three requests, each with its answer: totals and
 // totalsReply for kinds, sums and sumsReply for ranges of variables, and digests and answers for single variables.
+//
+// A novelty is the part of a delta that was new to a state, and a stream is the ordered sequence of them to one neighbour. A pass
+// is one anti-entropy comparison of all variables that this node shares with a neighbour. A variable's position is the hash of its
+// kind and key. The trees follow Plumtree: a broadcast is a delta that travels along the tree of its root, the node where it
+// began, and an announcement is only its id. The replica peers of a variable are the neighbouring nodes that hold it too.
 
 //pb:package with=*kinds loose cast
 

@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A pass finds the variables that differ between this node and one neighbour. sendDue calls advancePass, which sends one request
-// at a time, and repeats it until it is answered:
+// A pass is one round of anti-entropy. It finds the variables that differ between this node and one neighbour. sendDue calls
+// advancePass, which sends one request at a time, and repeats it until it is answered:
 //
 //  1. askTotals finds the kinds that differ (kinds.go). Its answer sets pass.kindsAnswered, and fills pass.todo.
 //  2. For each of those kinds, compare sends sums of hashes over the next ranges of positions, from pass.cursor on.
@@ -21,6 +21,10 @@ import (
 //
 // While they sum a range, both sides also add its variables to their kind's sums (Machine.count). That makes those sums valid
 // again for step 1.
+//
+// A variable's position is the hash of its kind and key, and a bucket holds the variables of one range of positions. A variable is
+// unloaded while only its key and hash are in memory. A stream is the ordered sequence of frames to one neighbour, and a broadcast
+// is a delta that is forwarded along a tree.
 
 const (
 	// passRanges and passEntries bound one comparison, in ranges and in variables. The host holds its lock during a
@@ -33,12 +37,12 @@ const (
 
 // pass is this side's progress through the space of positions.
 type pass struct {
-	wanted   bool          // a pass should begin at pass.at
-	at       time.Duration // when a wanted pass begins, or when a running pass may make its next comparison
-	complete bool          // a pass has ended with this incarnation of the neighbour, and since the last Replaced
-	periodic bool          // the timer has started this pass, which spreads its work over Config.AntiEntropy
-	routine  bool          // it is periodic, and nothing was known to differ when it began
-	differed bool          // it has found that a busy variable differs: see shouldPostpone
+	wanted       bool          // a pass should begin at pass.at
+	at           time.Duration // when a wanted pass begins, or when a running pass may make its next comparison
+	complete     bool          // a pass has ended with this incarnation of the neighbour, and since the placement last changed (Replaced)
+	periodic     bool          // the timer has started this pass, which spreads its work over Config.AntiEntropy
+	routine      bool          // it is periodic, and nothing was known to differ when it began
+	busyDiffered bool          // it has found that a busy variable differs: see shouldPostpone
 
 	only          []string // the kinds that it covers; nil for all
 	running       bool
@@ -64,11 +68,11 @@ func (m *Machine) advancePass(p *peer) {
 	if ps.wanted && !ps.running && m.now >= ps.at {
 		// While complete is set, only the timer has asked for this pass, so it is periodic.
 		*ps = pass{running: true, at: m.now, complete: ps.complete, periodic: ps.complete, only: ps.only}
-		ps.routine = ps.periodic && len(p.stuck)+len(p.transferring) == 0
+		ps.routine = ps.periodic && len(p.unrepaired)+len(p.transferring) == 0
 		p.passes++
 
 		if len(ps.only) == 0 {
-			clear(p.stuck) // variables that still cannot be transferred are found again
+			clear(p.unrepaired) // variables that still cannot be transferred are found again
 			clear(p.transferring)
 		}
 	}
@@ -348,9 +352,9 @@ func (m *Machine) shouldPostpone(p *peer, e *entry, stalled bool) bool {
 		return false
 	}
 
-	p.pass.differed = true
+	p.pass.busyDiffered = true
 	turns := uint64(len(e.replicaPeers)+1) / 2
-	return stalled || !p.differed || ((m.incarnationHash^p.incarnationHash)%turns+p.passes)%turns != 0
+	return stalled || !p.busyDiffered || ((m.incarnationHash^p.incarnationHash)%turns+p.passes)%turns != 0
 }
 
 // finishPass ends a pass that has compared everything, now that its repairs are done. It notifies the neighbour, and schedules
@@ -361,7 +365,7 @@ func (m *Machine) finishPass(p *peer) {
 		return
 	}
 
-	p.differed = ps.differed
+	p.busyDiffered = ps.busyDiffered
 	*ps = pass{complete: true}
 	if m.cfg.AntiEntropy > 0 {
 		ps.wanted = true
@@ -371,7 +375,7 @@ func (m *Machine) finishPass(p *peer) {
 		}
 	}
 
-	// Synced waits until this ticket is logged. The empty frame is the end marker.
-	p.caughtUp = m.ticket
+	// Synced waits until the Log effect with this sequence number is durable. The empty frame is the end marker.
+	p.caughtUpTicket = m.ticket
 	m.append(p, frame{})
 }

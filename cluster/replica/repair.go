@@ -8,16 +8,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file repairs single variables that may differ from a neighbour's. A pass or an overflowing window marks them as
-// dirty.
+// This file repairs single variables that may differ from a neighbour's. An anti-entropy pass marks them as dirty. So does an
+// overflow of the window, the unacknowledged part of the ordered stream of deltas to that neighbour.
 //
 //  1. sendDue calls advanceRepair, which sends their digests in a request.
 //  2. The neighbour answers each with the delta that this node lacks, and with its own digest (onDigests).
 //  3. This node joins that delta, and puts what the neighbour lacks into its stream (onAnswer).
 //
 // Both sides leave out the deltas that the streams carry anyway (collectInFlight, missingDelta). So requests and answers include
-// their sender's stream positions, and announceAll first moves waiting announcements into the stream. An answer that has omitted
-// something has answers.omitsInFlight set. A delta that is too large for a message is left to the host: see Large.
+// their sender's stream positions, and announceAll first moves waiting announcements (ids of deltas: see broadcast.go) into the
+// stream. An answer that has omitted something has answers.omitsInFlight set. A delta that is too large for a message is left to
+// the host: see Large.
 
 const (
 	// maxDirty bounds the dirty variables of a neighbour. Beyond it the set is dropped, and a pass over everything begins.
@@ -30,18 +31,18 @@ const (
 type repair struct {
 	dirty        dirtySet
 	openRequests []*digestRequest // at most maxInFlight
-	stuck        map[wire.ID]bool // variables that cannot be repaired, or that the neighbour's host has yet to send
+	unrepaired   map[wire.ID]bool // variables that cannot be repaired, or that the neighbour's host has yet to send
 
 	transferring map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought reports the transfer as done
 	inTransit    fifo[recheck]    // variables that the neighbour's host is sending
 
 	windowDropped bool // the stream's window overflowed and was dropped, and the repair of its variables is in progress
 
-	caughtUp uint64 // the ticket of the last novelty that the last complete pass fetched
+	caughtUpTicket uint64 // the sequence number (Log.Ticket) of the last delta that the last complete pass fetched
 }
 
 func newRepair() repair {
-	return repair{dirty: dirtySet{in: map[*entry]bool{}}, stuck: map[wire.ID]bool{}, transferring: map[wire.ID]bool{}}
+	return repair{dirty: dirtySet{in: map[*entry]bool{}}, unrepaired: map[wire.ID]bool{}, transferring: map[wire.ID]bool{}}
 }
 
 // recheck is a variable that is checked again at a given time.
@@ -123,7 +124,7 @@ func (m *Machine) advanceRepair(p *peer) {
 		return
 	}
 
-	// The variables of a dropped window are repaired. An end marker tells the neighbour so.
+	// The variables of a dropped window are repaired. An end marker, which is an empty frame, tells the neighbour so.
 	if p.windowDropped {
 		p.windowDropped = false
 		m.append(p, frame{})
@@ -145,7 +146,7 @@ func (m *Machine) ask(p *peer, q *digestRequest) {
 		digest := e.object.Digest()
 		if len(digest) > m.cfg.MaxDelta {
 			m.reportFailure(e.key, p.id, &TooLargeError{Key: e.key, Peer: p.id, Size: len(digest), Limit: m.cfg.MaxDelta})
-			p.stuck[e.key] = true
+			p.unrepaired[e.key] = true
 			return true
 		}
 
@@ -278,17 +279,17 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 }
 
 // onAnswer handles the answer about one variable. item.inTransit means that the neighbour's host sends the delta in chunks: the
-// variable is stuck until a later request finds it equal. item.tooLarge comes from builds that cannot send chunks. item.refused
-// means that the neighbour cannot compare the variable, so its digest is meaningless.
+// variable counts as unrepaired until a later request finds it equal. item.tooLarge comes from builds that cannot send chunks.
+// item.refused means that the neighbour cannot compare the variable, so its digest is meaningless.
 func (m *Machine) onAnswer(p *peer, e *entry, item answer, inFlight inFlightDeltas) {
-	delete(p.stuck, e.key)
+	delete(p.unrepaired, e.key)
 	if item.tooLarge > 0 {
 		m.reportFailure(e.key, p.id, &TooLargeError{Key: e.key, Peer: m.cfg.Self, Size: int(min(item.tooLarge, 1<<40)), Limit: m.cfg.MaxDelta})
-		p.stuck[e.key] = true
+		p.unrepaired[e.key] = true
 	}
 
 	if item.inTransit {
-		p.stuck[e.key] = true
+		p.unrepaired[e.key] = true
 		p.inTransit.push(recheck{e, m.now + maxBackoff*m.cfg.Retry})
 	}
 
@@ -303,7 +304,7 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer, inFlight inFlightDelt
 	delta, err := m.missingDelta(e, item.digest, inFlight)
 	if err != nil {
 		m.reportFailure(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "since", Err: err})
-		p.stuck[e.key] = true
+		p.unrepaired[e.key] = true
 		return
 	}
 

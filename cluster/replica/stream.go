@@ -15,6 +15,11 @@ import (
 // sender numbers its frames and keeps them in a window (push), sends and retransmits them (sendDue), and drops them when they are
 // acknowledged (onAck). The receiver joins frames in order (onBatch), and acknowledges them only when the host has logged them
 // (releaseAcks). A window that overflows is dropped, and its variables are repaired instead (dropWindow).
+//
+// A novelty is the part of a delta that was new to a state. It is redundant if the neighbour usually gets it another way too. A
+// frame is a novelty, an announcement of a novelty's id (broadcast.go), or an end marker, which signals the end of a pass or a
+// repair. A pass is one anti-entropy comparison of all variables that this node shares with a neighbour. A ticket is the sequence
+// number of a Log effect. m.hooks inject faults in tests, and are off otherwise.
 
 // maxInFlight is the number of messages of a stream, and separately of repair requests, that may be unanswered. While a stream
 // has that many, novelties accumulate and are then sent together. This is what creates batches under load.
@@ -34,11 +39,11 @@ type peer struct {
 	touched     bool
 
 	incarnationHash uint64      // identifies its incarnation
-	supportsTrees   bool        // its build supports trees, according to its messages
+	supportsTrees   bool        // its build supports broadcast trees, according to its messages
 	treeControl     treeControl // what the next Tick sends it
 	announced       uint64      // the entries of Machine.announcements below this number are already in its stream
 
-	logProgress logProgress // the position in the common log that it has reported
+	logProgress logProgress // the position that it has reported in the common log, which all nodes apply
 	reportedPos uint64      // the position in that log that this node has last reported to it
 
 	// The stream to it: window holds the frames base to next-1, of which those below sent have been sent.
@@ -57,7 +62,7 @@ type peer struct {
 
 	// The stream from it: everything below expected has been joined.
 	inStream, expected uint64
-	gaps               []earlyBatch  // batches that arrived out of order
+	earlyBatches       []earlyBatch  // batches that arrived out of order
 	gapSince           time.Duration // when a frame after expected first arrived ahead of it
 	gapReported        bool          // an acknowledgement has named the missing frames
 	recentJoined       recentFrames  // the last frames that were joined
@@ -69,9 +74,9 @@ type peer struct {
 	ackDue             bool
 
 	repair
-	pass     pass
-	passes   uint64 // passes begun so far
-	differed bool   // a busy variable differed in the last complete pass; see shouldPostpone
+	pass         pass
+	passes       uint64 // passes begun so far
+	busyDiffered bool   // a busy variable differed in the last complete pass; see shouldPostpone
 }
 
 // earlyBatch is a message that arrived before one that precedes it.
@@ -210,7 +215,7 @@ func (m *Machine) sendDue(p *peer) {
 	p.recentJoined.expire(m.now - m.cfg.Retry)
 
 	// Frames count as lost once later ones have waited for them a while. The acknowledgement then names them.
-	lost := len(p.gaps) > 0 && m.now-p.gapSince >= m.cfg.Retry/reorderDivisor
+	lost := len(p.earlyBatches) > 0 && m.now-p.gapSince >= m.cfg.Retry/reorderDivisor
 	if p.ackDue || lost && !p.gapReported {
 		a := &ack{stream: p.inStream, next: p.durable}
 		if p.reportedPos != m.logProgress.pos {
@@ -219,8 +224,8 @@ func (m *Machine) sendDue(p *peer) {
 
 		p.gapReported = lost
 		if lost {
-			a.missing, a.until = p.expected, p.gaps[0].first
-			for _, g := range p.gaps {
+			a.missing, a.until = p.expected, p.earlyBatches[0].first
+			for _, g := range p.earlyBatches {
 				a.until = min(a.until, g.first)
 			}
 		}
@@ -344,7 +349,7 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 		p.inStream = b.stream
 		p.expected = b.base
 		p.durable = b.base
-		p.gaps = nil
+		p.earlyBatches = nil
 		p.gapBytes = 0
 		p.acks.clear()
 		m.stopAwaiting(p)
@@ -359,14 +364,14 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	}
 
 	if b.first > p.expected {
-		if len(p.gaps) == 0 {
+		if len(p.earlyBatches) == 0 {
 			p.gapSince = m.now
 			p.gapReported = false
 		}
 
-		known := slices.ContainsFunc(p.gaps, func(g earlyBatch) bool { return g.first == b.first && len(g.frames) >= len(b.frames) })
+		known := slices.ContainsFunc(p.earlyBatches, func(g earlyBatch) bool { return g.first == b.first && len(g.frames) >= len(b.frames) })
 		if !known && p.gapBytes+size <= m.cfg.Window {
-			p.gaps = append(p.gaps, earlyBatch{b, size})
+			p.earlyBatches = append(p.earlyBatches, earlyBatch{b, size})
 			p.gapBytes += size
 		}
 
@@ -381,8 +386,8 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	// Join the early batches that now follow without a gap. They are in no order, so repeat until none fits.
 	for progress := true; progress; {
 		progress = false
-		rest := p.gaps[:0]
-		for _, g := range p.gaps {
+		rest := p.earlyBatches[:0]
+		for _, g := range p.earlyBatches {
 			if g.first > p.expected {
 				rest = append(rest, g)
 				continue
@@ -392,8 +397,8 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 			progress = m.joinBatch(p, g.batch) || progress
 		}
 
-		clear(p.gaps[len(rest):])
-		p.gaps = rest
+		clear(p.earlyBatches[len(rest):])
+		p.earlyBatches = rest
 	}
 
 	m.queueAck(p)

@@ -18,10 +18,14 @@ import (
 //   - k.index.len counts its entries and its unloaded variables.
 //   - The unloaded variables of a bucket b are counted all together or not at all. They are in k.sums if and only if b.counted is
 //     k.generation. So a new generation uncounts all buckets at once, without visiting them.
-//   - k.uncounted includes each unloaded variable of the other buckets. A pass lowers it by countUnloaded.
+//   - k.uncounted includes each unloaded variable of the other buckets. An anti-entropy pass lowers it by countUnloaded.
 //
 // A record keeps no list of replica peers, so addUnloaded asks Config.Shares again. Within one generation that gives the
 // neighbours that replicaPeersOf returned to Rest.
+//
+// A variable's position is the hash of its kind and key, and a bucket holds one range of positions. The replica peers of a
+// variable are the neighbouring nodes that hold it too. k.sums has a sum of state hashes for each neighbour, and k.generation
+// changes when the placement of the variables does (kinds.go).
 
 // unloaded is the record of a variable whose object is unloaded.
 type unloaded struct {
@@ -95,7 +99,7 @@ func (m *Machine) Rest(key wire.ID) bool {
 	if e == nil {
 		return true
 	}
-	if !m.isQuiet(e) && !m.hooks.unloadEarly.On() {
+	if !m.isQuiescent(e) && !m.hooks.unloadEarly.On() {
 		return false
 	}
 
@@ -122,16 +126,16 @@ func (m *Machine) Rest(key wire.ID) bool {
 	return true
 }
 
-// isQuiet reports whether nothing is in progress for a variable: no novelty waits for the log or for its announcement, and no
+// isQuiescent reports whether nothing is in progress for a variable: no delta waits to be logged or announced to neighbours, and no
 // neighbour has an open repair or transfer of it.
-func (m *Machine) isQuiet(e *entry) bool {
+func (m *Machine) isQuiescent(e *entry) bool {
 	if e.unlogged > 0 || e.queuedAnnouncements > 0 {
 		return false
 	}
 
 	for _, p := range m.sortedPeers {
 		openRequests := func(q *digestRequest) bool { return slices.Contains(q.variables, e) }
-		if p.dirty.has(e) || p.stuck[e.key] || p.transferring[e.key] || slices.ContainsFunc(p.openRequests, openRequests) {
+		if p.dirty.has(e) || p.unrepaired[e.key] || p.transferring[e.key] || slices.ContainsFunc(p.openRequests, openRequests) {
 			return false
 		}
 	}

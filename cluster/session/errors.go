@@ -68,7 +68,8 @@ func (e *Refused) Is(target error) bool {
 func (e *Refused) Lasting() bool { return e.Reason != Full && e.Reason != Unavailable }
 
 // notSentError returns the error of a message that was not sent because the session has ended. The cause is quoted and not
-// wrapped, because it may be a wire.ErrUnknown, which would contradict that nothing was sent.
+// wrapped, because it may be a wire.ErrUnknown, which would contradict that nothing was sent. WithoutFate removes the text of that
+// error.
 func notSentError(cause error) error {
 	return fmt.Errorf("%s: %w", wire.WithoutFate(cause.Error()), ErrOffline)
 }

@@ -5,15 +5,15 @@ import (
 	"fmt"
 )
 
-// This is the format of all frames after the greeting. The writer (send.go) builds chunks with appendChunk, and the reader
-// (receive.go) reassembles messages with an assembler.
+// This is the format of all frames after the handshake (greeting.go). The writer (send.go) builds chunks with appendChunk, and the
+// reader (receive.go) reassembles messages with an assembler.
 //
 // A frame is a sequence of chunks. Numbers are unsigned varints.
 //
 //	first chunk of a message:  kind<<2|class  service  id  timeout  size  length  bytes
 //	each further chunk:        kindMore<<2|class                          length  bytes
 //
-// Size is that of the whole message. A class has one unfinished message at a time.
+// Size is that of the whole message. A class, which is a priority level, has one unfinished message at a time.
 
 type kind uint8
 
@@ -42,7 +42,7 @@ type header struct {
 	id        uint64 // of the request
 	timeout   uint64 // of a request, in milliseconds; 0 for none
 	size      uint64
-	budgetErr error // not sent; set if the Budget refused the bytes of this message as it arrived
+	budgetErr error // not sent; set if the shared memory Budget refused the bytes of this message as it arrived
 }
 
 func appendChunk(b []byte, h header, data []byte) []byte {

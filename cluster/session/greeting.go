@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The first frame in each direction is the magic string and a protobuf message. Fields that a side does not know are
+// The first frame in each direction, the greeting, is the magic string and a protobuf message. Fields that a side does not know are
 // skipped, so the greeting can grow without a new version.
 
 const magic = "martinelli\n"

@@ -43,7 +43,7 @@ func (s *Session) isDead() bool {
 	p.silent++
 
 	// While this side's reader is busy or paused, it cannot tell whether the other side is silent.
-	if received != p.received || s.handling.Load() {
+	if received != p.received || s.readerBusy.Load() {
 		p.silent = 0
 	}
 

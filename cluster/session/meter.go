@@ -46,7 +46,7 @@ func (c metered) Read(ctx context.Context) ([]byte, error) {
 		_, _, rest, _ = cutChunk(rest) // The assembler finds the error too.
 	}
 
-	c.session.handling.Store(true) // The time of the pause must not count as silence of the other side.
+	c.session.readerBusy.Store(true) // The time of the pause must not count as silence of the other side.
 	c.session.await(ctx, c.session.config.Meter.Received(len(frame), chunks))
 	return frame, nil
 }

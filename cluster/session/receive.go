@@ -36,9 +36,9 @@ func (s *Session) read() {
 		}
 
 		s.received.Add(uint64(len(frame)))
-		s.handling.Store(true)
+		s.readerBusy.Store(true)
 		err = a.readFrame(frame, s.deliver)
-		s.handling.Store(false)
+		s.readerBusy.Store(false)
 
 		if err != nil {
 			s.Close(err)
@@ -142,6 +142,7 @@ func (s *Session) handleAnswer(h header, data []byte) {
 	case err != nil:
 		r.finish(nil, fmt.Errorf("an answer of %w: %w", err, wire.ErrUnknown))
 	case h.budgetErr != nil:
+		// WithoutFate removes the "not executed" from the text, because this request may have run.
 		r.finish(nil, fmt.Errorf("there was no memory for the answer (%s): %w", wire.WithoutFate(h.budgetErr.Error()), wire.ErrUnknown))
 	case h.kind == kindFailure:
 		r.finish(nil, wire.DecodeError(data, nil))
@@ -214,7 +215,7 @@ func (s *Session) serve(ctx *requestContext, cancel func(), handle func(context.
 	if b, err := handle(ctx, data); err != nil {
 		answer.data = wire.AppendError(nil, err, nil)
 		if s.config.Shown != nil {
-			answer.data = s.config.Shown(answer.data)
+			answer.data = s.config.Shown(answer.data) // redacts the error
 		}
 	} else {
 		answer.kind, answer.data = kindAnswer, b

@@ -30,7 +30,8 @@ type Budget interface {
 const (
 	// smallAnswer is what a request takes from the Budget besides its bytes. So an answer of that size is never refused.
 	smallAnswer = 4 << 10
-	// Each queued refusal beyond the first freeRefusals takes refusalBytes from the Budget.
+	// A refusal is the answer to a request whose handler was not started. Each queued refusal beyond the first freeRefusals takes
+	// refusalBytes from the Budget.
 	freeRefusals, refusalBytes = 256, 512
 	// reservationsPerLimit is how many of the largest reservations fill the session's limit.
 	reservationsPerLimit = 16
@@ -228,6 +229,7 @@ func (s *Session) queueAnswer(r *requestContext, size int, answer *message) {
 	}
 
 	if err := s.takeBudget(neededBytes - chargedBytes); err != nil {
+		// WithoutFate removes the "not executed" from the text, because this request has run.
 		cause := fmt.Errorf("there was no memory for the answer of %d bytes (%s): %w",
 			neededBytes, truncateDetail(wire.WithoutFate(err.Error())), wire.ErrUnknown)
 		answer.kind, answer.data = kindFailure, wire.AppendError(nil, cause, nil)

@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Each class has a queue of messages. Request and Notify wait while their queue is full; answers never wait. The writer is a
-// goroutine that runs only while something is queued. It fills each frame from the most urgent class down, so an urgent message
-// overtakes the rest of a large one. A request that is abandoned before its first chunk is sent is withdrawn, and has definitely
-// not run.
+// Each class, which is a priority level, has a queue of messages. Request and Notify wait while their queue is full; answers never
+// wait. The writer is a goroutine that runs only while something is queued. It fills each frame from the most urgent class down,
+// so an urgent message overtakes the rest of a large one. A request that is abandoned before its first chunk is sent is withdrawn,
+// and has definitely not run.
 
 // queueBytes is how much may wait in one class before senders wait. A message of any size fits into an empty queue.
 const queueBytes = 256 << 10

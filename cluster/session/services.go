@@ -4,7 +4,8 @@ package session
 // service.
 type Service uint8
 
-// The services. Package cluster/edge defines the terms of devices: tickets, friends and grants.
+// The services. An observer is a callback that grains can call. A ticket is the secret with which the devices of one principal
+// authenticate each other.
 const (
 	ServiceToken     Service = 1  // the silo asks for the client's current token
 	ServiceCalls     Service = 2  // calls of grains

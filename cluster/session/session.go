@@ -57,7 +57,7 @@ type Session struct {
 	cancelIO context.CancelFunc
 
 	sent, received atomic.Uint64
-	handling       atomic.Bool // the reader is busy with a frame, so silence is not the other side's fault
+	readerBusy     atomic.Bool // the reader is busy with a frame, so silence is not the other side's fault
 
 	mu             sync.Mutex
 	welcomed       bool // Admit was called

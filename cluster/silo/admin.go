@@ -27,6 +27,7 @@ func (s *server) drain() {
 
 	r := s.run
 	// First hand over the variables that are stored here, but that this build does not declare.
+	// disks.Try calls a function, and stops waiting for it if the disk stalls.
 	r.disks.Try(func() { r.undeclared.OfferUntilDone(s.life) })
 	_ = r.leave(ctx) // Stop makes another attempt, and returns its error
 	r.disks.Try(func() { r.awaitVoteRemoval(s.life) })

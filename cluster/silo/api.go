@@ -62,6 +62,7 @@ func (s *Silo) API(authenticate func(*http.Request) (principal string, err error
 // secretsForAPI returns the secrets with which the current incarnation signs file URLs, or nil while the silo is not serving.
 func (s *server) secretsForAPI() api.Secrets {
 	if r := s.serving.Load(); r != nil {
+		// Addresses provides the secrets for signed URLs.
 		return edges.Addresses{Edges: r.edges}
 	}
 	return nil

@@ -36,6 +36,7 @@ func WithClaims(authenticate func(*http.Request) (principal string, c grains.Cla
 			return "", err
 		}
 
+		// Tell passes the claims, through the context, to the handler that has called this function.
 		logins.Tell(r.Context(), logins.Note{Principal: principal, Claims: claims})
 		return principal, nil
 	}

@@ -554,7 +554,7 @@ func (c Config) heapFloor() int {
 
 // canList reports whether States can list all durable state of a kind.
 func (c Config) canList(kind string) bool {
-	for _, p := range txnhost.Outside(c.States, kind) {
+	for _, p := range txnhost.Outside(c.States, kind) { // the providers other than the ledger
 		if _, isLister := p.(states.Lister); !isLister {
 			return false
 		}

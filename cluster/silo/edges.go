@@ -87,7 +87,7 @@ func (s *server) edgeHost() *gateway.Host {
 //	Calls, Bytes int   // its requests that wait or run, and their size. Shares: by default 1,024 and 8 MiB
 //	Memory       int   // the bytes of its messages that arrive, are served, or wait to be read. Share: 64 MiB
 //	Rate         int   // its requests and pushes per second. Default: no limit, but a busy silo slows it down
-//	Readers      int   // its observers, its watches of variables, its ranges, and the views that it follows. Share: 1,024
+//	Readers      int   // its observers, its watches of variables, its key ranges, and the views that it follows. Share: 1,024
 //	Held         int   // the variables that its devices hold. Share: 65,536
 //	Entries      int   // its requests per minute for a prefix of call and transaction ids, or for their outcomes. Share: 12,000
 //	Devices      int   // its devices that the ledger remembers, in the whole cluster. Share: 1,024

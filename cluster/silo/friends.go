@@ -16,8 +16,8 @@ import (
 //
 // Grant is called when a device wants to share something that it may read. An error refuses the request. Unless write is true,
 // friends accept no changes from that principal. Grant has five seconds, reads variables through grains.HookOf, and may be
-// called twice. Default: a variable is granted as rules and hooks allow, and a range is refused. A grant for a range covers all
-// its keys, even keys that rules would hide.
+// called twice. Default: a variable is granted as rules and hooks allow, and a range of keys (edge.Range) is refused. A grant for
+// a range covers all its keys, even keys that rules would hide.
 type Friends = gateway.Friends
 
 // Sharing is the request that Friends.Grant decides on.

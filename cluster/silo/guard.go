@@ -33,6 +33,7 @@ func (c Config) compileRules(kinds map[string]wire.Kind) (compiled *rules.Book, 
 	// either.
 	var streams []string
 	for name, k := range kinds {
+		// Leaves reports whether a kind has no rule of its own, and falls under rules.Others.
 		if k.Events() != nil && (compiled == nil || compiled.Leaves(name)) {
 			streams = append(streams, name)
 		}
@@ -88,7 +89,7 @@ func (s *run) catchUp(ctx context.Context) (uint64, error) {
 		return 0, errStarting
 	}
 
-	pos, err := s.hosts.Blocks.Position(ctx, 0)
+	pos, err := s.hosts.Blocks.Position(ctx, 0) // the transaction coordinator asks the leader of ledger 0
 	if err != nil {
 		return 0, err
 	}

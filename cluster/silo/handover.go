@@ -15,6 +15,9 @@ import (
 // host implements the protocol (grains/variable/host/departure.go). The handover has two steps: the silo copies its variables
 // while it still serves them, and then freezes them, so that reads and writes go to other replicas, and sends the rest. This file
 // gives each step its time budget. Without a deadline, as in a drain, a step continues while it makes progress.
+//
+// s.rights records the outcome, because the rights to bounded counters depend on it. A store is stranded if its handover has
+// failed. membership.SomebodyElse reports whether another silo is active.
 
 // ErrNotHandedOver means that a silo has stopped, but may have the only copy of some writes to variables. Keep its DataDir, start
 // it again, and drain it. If the silo could record the failure, the cluster does not remove it after [Config.Forget].
@@ -35,7 +38,7 @@ func (s *run) leaveMembership(ctx context.Context) (complete bool) {
 
 	isMember := !s.membership.HasLeft() && !s.membership.WasRemoved()
 	if isMember && !faults.Is(faults.Handover) {
-		s.membership.Stay(true)
+		s.membership.Stay(true) // remain a member after the slots have moved, until the variables have too
 		handover.Go(func() {
 			complete = s.handOverAsMember(memberCtx)
 			if memberCtx.Err() == nil { // otherwise Stop may have interrupted a drain, and continues it

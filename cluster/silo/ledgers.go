@@ -39,7 +39,7 @@ func (c Config) earlierReleaseLayout(err error) (setting string, ok bool) {
 // recordLedgerLayout records the ledger layout of the Config in a store, or fails if the store has a different layout. restoring
 // is true if the store's directory has a backup to restore.
 func (c Config) recordLedgerLayout(store *consensus.Store, restoring bool) error {
-	err := store.Settle(c.ledgerLayout().Setting())
+	err := store.Settle(c.ledgerLayout().Setting()) // stores the setting, or returns *consensus.OtherSettings
 	switch _, earlier := c.earlierReleaseLayout(err); {
 	case earlier && restoring: // some ledgers may already have loaded their part of the backup
 		return errors.New("an earlier release has begun to restore the backup there. Finish that with the earlier release, " +

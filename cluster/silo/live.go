@@ -203,6 +203,8 @@ func (w dashboardCluster) page(guard live.Guard, watcher *live.Watcher, settings
 	}
 
 	s := w.silo
+
+	// watcher.Look returns the current state of the cluster.
 	return live.Dashboard(guard, watcher.Look, values, dashboard.New(dashboard.Config{
 		Keys: settings.Keys, Values: settings.Values, Requests: settings.Requests, Changes: settings.Changes,
 		Life: s.life, Log: s.log, Admin: w.admin, Searches: &s.lifeStatus.dashboardState.searches,
@@ -288,7 +290,7 @@ func (w dashboardCluster) Members() (all []live.Member, err error) {
 			Version: versions.Setting(m, view.BuildVersion), Labels: map[string]string{},
 		}
 
-		member.Slots, member.Moving = v.Held(m.Run)
+		member.Slots, member.Moving = v.Held(m.Run) // its slots, and how many of them are about to move away
 		for _, label := range m.Labels {
 			member.Labels[label.Name] = label.Value
 		}

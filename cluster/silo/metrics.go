@@ -155,7 +155,7 @@ func (s *Silo) Stats() grains.Stats {
 
 	load := r.hosts.Grains.Stats()
 	load.Refused.Node = r.self.Node.Refused()
-	stored, synced := r.variables.Kept()
+	stored, synced := r.variables.Kept() // how many variables this silo stores, and whether it has caught up with the other replicas
 	return grains.Stats{
 		Variables: stored, VariablesSynced: synced, ActiveVariables: r.variables.Active(), ActiveOperators: r.hosts.Flows.Operators(),
 		Activations: r.hosts.Grains.Counts(), Calls: load.Calls, Waiting: load.Waiting, ArgumentBytes: load.Bytes,

@@ -32,7 +32,7 @@ func NewNetwork() *Network {
 // Kill cuts off the silo at addr permanently, as the death of its process would: it answers nothing, and nothing that it does
 // reaches anybody. Start another silo at the same address to bring it back.
 func (n *Network) Kill(addr string) {
-	n.Wake()
+	n.Wake() // makes the silos resume the periodic work that they skip while idle
 	n.Messages.Kill(addr)
 	if logAddr, err := address.OfLog(addr); err == nil {
 		n.log.Kill(logAddr)
@@ -50,7 +50,7 @@ func (n *Network) Cut(a, b string) {
 func (n *Network) Heal(a, b string) {
 	n.Wake()
 	n.Messages.Heal(a, b)
-	n.withLogAddrs(a, b, n.log.Mend)
+	n.withLogAddrs(a, b, n.log.Mend) // Mend undoes Cut
 }
 
 // Block acts like a firewall that rejects the connections which one node opens to another, or removes that firewall if blocked is

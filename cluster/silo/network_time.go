@@ -42,7 +42,7 @@ func (n *Network) Connect(ctx context.Context, config cluster.Config) (*cluster.
 
 // Lag delays the updates that replicas of variables, views and queries receive after a write. Each hop takes between half of
 // maxLag and maxLag, depending on the seed and on the addresses of its two ends. Call it before the first silo starts. It sets
-// Messages.Tamper.
+// Messages.Tamper, the hook that drops or delays messages.
 func (n *Network) Lag(maxLag time.Duration, seed uint64) {
 	n.lag = maxLag
 	n.seed = seed

@@ -13,9 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Revoke ends all sessions of a principal, on all silos, and invalidates its peer tickets. Its devices reconnect automatically.
-// The silos then authenticate each device again, with the function that was passed to [Silo.Edges]. The hooks authorize again
-// everything that the device holds or watches. So invalidate the login or remove the permission before you call Revoke.
+// Revoke ends all sessions of a principal, on all silos, and invalidates its peer tickets, the secrets with which its devices
+// authenticate each other. Its devices reconnect automatically. The silos then authenticate each device again, with the function
+// that was passed to [Silo.Edges]. The hooks authorize again everything that the device holds or watches. So invalidate the login
+// or remove the permission before you call Revoke.
 //
 // Calls that are in flight in those sessions fail with grains.ErrUnknown. Clients that connect directly to the silos' port do not
 // use sessions, and are not affected. The principal is the name that hooks see, including its EdgeConfig.Prefix.
@@ -54,6 +55,8 @@ func (s *Silo) Revoke(ctx context.Context, principal string) error {
 
 		id := wire.NewID("", principal)
 		regionsResult := notifyRegions(ctx, r, edges.OrderEndSessions, id)
+
+		// OrderAll makes each live silo execute a command, and waits for that.
 		return errors.Join(r.edges.OrderAll(halfCtx, edges.OrderEndSessions, id), r.edges.EndTickets(ctx, principal), <-regionsResult)
 	})
 }

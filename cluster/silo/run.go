@@ -48,9 +48,9 @@ type run struct {
 	life     *lifetime.Life
 	health   *health.Health
 	disks    *disks.Disks
-	checker  *schemas.Judge
-	lattices *versions.Lattices
-	stores   *ledgerdb.Stores
+	checker  *schemas.Judge     // checks the build against the schemas of the cluster
+	lattices *versions.Lattices // applies operations on variables for ledger 0
+	stores   *ledgerdb.Stores   // the databases of the ledgers
 	restore  *restore.Restore
 
 	// Set by open.
@@ -61,17 +61,17 @@ type run struct {
 	membership *membership.Membership
 	builds     *versions.Builds
 	variables  *variablehost.Host
-	undeclared *undeclared.Offers
+	undeclared *undeclared.Offers                  // passes on stored variables that the build does not declare
 	admission  atomic.Pointer[bootstrap.Admission] // atomic, because requests from other silos may arrive before it is set
 	ledgers    *ledgers.Set
 
 	// Set by startEngines.
 	hosts      *hosts.Hosts
-	maintainer *ledgers.Keeper
-	record     *schemas.Record
-	history    *epochs.Past
-	rights     *rights.Rights
-	edges      *edges.Edges
+	maintainer *ledgers.Keeper                  // does the background work of the ledgers
+	record     *schemas.Record                  // adds the build to the schemas of the cluster
+	history    *epochs.Past                     // tells clients whether the cluster has lost data that they have seen
+	rights     *rights.Rights                   // passes on the bounded-counter rights of departed stores
+	edges      *edges.Edges                     // serves the sessions of devices and WebSocket clients
 	admin      atomic.Pointer[operations.Admin] // atomic, because requests from administrators may arrive before it is set
 	reporter   *reports.Reporter
 }
@@ -94,6 +94,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 		AcceptSchemas: s.config.AcceptSchemas,
 	})
 
+	// Ran returns the schemas that a kind has had in the builds that have run.
 	s.lattices = versions.NewLattices(versions.LatticesConfig{Views: views, Kinds: s.silo.kinds, Ran: s.checker.Ran})
 	s.stores = ledgerdb.New(ledgerdb.Config{
 		FS: s.config.fileSystem(), Dir: s.config.dataDir().Below("states"), Cache: cmp.Or(s.config.StateCache, tuning.Get().StateCache),
@@ -103,6 +104,8 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 	s.restore = restore.New(restore.Config{
 		Log: s.silo.log, Views: views, Dir: s.config.dataDir(), Layout: s.config.ledgerLayout(),
 		Lattices: s.lattices, Stores: s.stores, Invalid: newConfigError,
+		// Amend changes the backup's ledger before the new cluster starts from it. After a recovery, it withholds the lost silos'
+		// rights to bounded counters, because nobody knows how much of them those silos have used.
 		Amend: func(ledger *commit.Ledger, cluster string) error {
 			return recovery.WithholdRights(s.config.DataDir, ledger, cluster)
 		},

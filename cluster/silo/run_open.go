@@ -45,7 +45,9 @@ import (
 //  4. It opens the logs (openLogs), and loads the variables of a backup, if there is one.
 //
 // Whatever is opened is registered with s.life.Opened, which closes it in reverse order. Handlers that other silos need early get
-// an atomic pointer to their component (s.admission, s.admin), which is nil until that component exists.
+// an atomic pointer to their component (s.admission, s.admin), which is nil until that component exists. The restore epochs (Eras)
+// are the periods in the history of ledger 0, by which the cluster detects that it has been rolled back. s.stores are the
+// databases of the ledgers.
 
 // open locks the data directory, gives the incarnation its number, and starts the node at Config.Listen.
 func (s *run) open(views *view.Holder) (err error) {
@@ -100,6 +102,7 @@ func (s *run) open(views *view.Holder) (err error) {
 		return fmt.Errorf("silo: Config.DataDir: %w", err)
 	}
 
+	// Before is the store's previous incarnation.
 	identityConfig := identity.Config{Store: store, Before: store.Run(), Incarnation: next, Addr: c.Advertise, Views: views, Log: s.silo.log}
 	identityConfig.HasServed = s.silo.hasServed
 
@@ -130,6 +133,9 @@ func (s *run) open(views *view.Holder) (err error) {
 	}
 
 	s.life.Opened(func(ctx context.Context) error { return s.self.Stop(ctx, s.hasLeft()) })
+
+	// Judge checks builds against the cluster's schemas. Spell normalizes addresses, and Awaited tells monitors what the startup
+	// waits for.
 	exchange := schemas.NewExchange(schemas.ExchangeConfig{
 		Self: s.self, Judge: s.checker, Serving: func() bool { return s.membership.IsServing() },
 	})
@@ -163,14 +169,15 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 		s.joiner.Announce() // the other silos wait for this announcement
 	}
 
+	// RestoreAlone refuses to bootstrap a cluster from a backup beside another cluster.
 	if err := s.joiner.RestoreAlone(ctx); err != nil {
 		return err
 	}
 
 	stopWaiting := s.joiner.SayWaiting("for the cluster to be bootstrapped or joined: by " + s.silo.source.String())
 
-	// initialMembers is empty if the store has joined an existing cluster. If an earlier release has bootstrapped the cluster,
-	// the store adopts that release's layout of the ledgers, and asks again.
+	// Belong bootstraps or joins the cluster. initialMembers is empty if the store has joined an existing cluster. If an earlier
+	// release has bootstrapped the cluster, the store adopts that release's layout of the ledgers (Settle), and asks again.
 	initialMembers, id, err := s.joiner.Belong(ctx)
 	if setting, earlier := s.config.earlierReleaseLayout(err); earlier {
 		err = s.self.Store.Settle(setting)
@@ -180,7 +187,7 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 	}
 
 	stopWaiting()
-	if mismatch, ok := errors.AsType[*schemas.Misfit](err); ok {
+	if mismatch, ok := errors.AsType[*schemas.Misfit](err); ok { // the build is incompatible with the cluster's data
 		return mismatch
 	}
 	if err != nil {
@@ -222,7 +229,10 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 	}
 
 	// OnTrial quarantines the variables: a directory that has run before may be a copy. They exchange nothing with other silos
-	// until run.serve has compared them with the cluster (epochs.Trial).
+	// until run.serve has compared them with the cluster (epochs.Trial). Misfit creates the error for a directory that fails that
+	// comparison. Retired reports whether a dead member has handed its variables over or was removed. LedgerKeeps returns the
+	// ledger's CRDT metadata of a variable. BlindWriters means that clients may write variables that they may not read. Short
+	// reports whether memory is low.
 	s.variables, err = variablehost.Open(ctx, variablehost.Config{
 		Self: s.self.ID, Incarnation: s.self.Incarnation, Actor: rights.ActorOf(s.self.ID), ActorOf: rights.ActorOf,
 		Views: s.self.Views, Kinds: s.silo.kinds, OwnZoneFirst: s.config.DistantZones,
@@ -249,7 +259,7 @@ func (s *run) bootstrapOrJoin(ctx context.Context) error {
 	ledger.WatchWrites(s.checker.NoteWrites)
 
 	// CheckTables: after an incarnation has recorded damage, the next one verifies all tables (data files) of the ledgers'
-	// databases.
+	// databases. Outlived is not zero if the process of the previous incarnation is proven dead.
 	config := consensus.Config{
 		Self: self, Founders: servers, FS: s.config.fileSystem(), Lull: s.self.Views.Lull, Distant: s.config.DistantZones,
 		Fatal: func(err error) {
@@ -357,6 +367,8 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 		return err
 	}
 
+	// Fits returns an error if this build must not apply further entries. After a snapshot is restored, KeepOwed stores the
+	// changes of undeclared variables that the snapshot still keeps for silos.
 	fsm := ledgers.NewFSM(ledgers.FSMConfig{
 		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.checker.ByLedger(ledger) }, Restored: s.undeclared.KeepOwed,
 		Stores: s.stores, Own: s.self.Store, Eras: restoreEpochs,
@@ -379,14 +391,14 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	// about a commit at once.
 	ledgerConfig.Seed = seeds[0]
 	ledgerConfig.Prompt = true
-	ledgerConfig.Amend = stamps.Amend(s.silo.kinds, ledger)
+	ledgerConfig.Amend = stamps.Amend(s.silo.kinds, ledger) // rewrites entries just before the leader appends them, for global variables
 	group, err := open(ledgers.LedgerGroup, ledgerConfig)
 	if err != nil {
 		return err
 	}
 
 	s.life.Opened(func(ctx context.Context) error { return s.closeLedger(ctx, group, fsm.Checkpoints()) })
-	s.membership.CountFormat(group)
+	s.membership.CountFormat(group) // recomputes the cluster's format
 	s.admission.Store(bootstrap.NewAdmission(bootstrap.AdmissionConfig{
 		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, MembershipLog: membershipLog, LedgerLog: group,
 		Rejoin: s.config.Rejoin, OwnFiles: s.hasUnsharedFiles,

@@ -89,22 +89,28 @@ func (s *run) startEngines(context.Context) (err error) {
 	s.hostFiles()
 	placement.Start(s.hosts.Grains)
 
+	// The maintainer does the background work of the ledgers. Blocks is the transaction coordinator.
 	s.maintainer = ledgers.NewKeeper(ledgers.KeeperConfig{
 		Self: s.self, Life: s.life, Health: s.health, Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables,
 		Blocks: s.hosts.Blocks, HandedOver: func(m view.Member) bool { return s.rights.HasHandedOver(m) },
 	})
 
+	// The record holds the schemas of the cluster's builds. Judge checks a build against them, and Linked against those of linked
+	// regions.
 	s.record = schemas.NewRecord(schemas.RecordConfig{
 		Self: s.self, Life: s.life, Health: s.health, Judge: s.checker, Ledger: s.ledgers.Ledger, Leaders: leaders,
 		Variables: s.variables, Blocks: s.hosts.Blocks, Warned: &s.silo.schemaWarningOnce, Lease: s.config.Lease, Silence: s.config.Silence,
 		Linked: s.builds.NewConflicts,
 	})
 
+	// The history tells clients and devices whether the cluster has lost data that they have seen. Eras are the restore epochs:
+	// the periods in the history of ledger 0, by which a rollback is detected.
 	s.history = epochs.NewPast(epochs.PastConfig{
 		Self: s.self, Life: s.life, Membership: s.membership, Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Variables: s.variables,
 		CatchUp: leaders.CatchUp,
 	})
 
+	// This component passes on the bounded-counter rights of departed stores, and records whether their handovers have succeeded.
 	s.rights = rights.New(rights.Config{
 		Self: s.self, Life: s.life, Kinds: s.silo.kinds, Membership: s.membership, LedgerLog: s.ledgers.LedgerLog, Ledger: s.ledgers.Ledger,
 		Eras: s.ledgers.Eras, Leaders: leaders, Blocks: s.hosts.Blocks,
@@ -133,12 +139,16 @@ func (s *run) startEngines(context.Context) (err error) {
 	}))
 
 	s.health.Watch(s.admin.Load().Deleter.Examine)
+
+	// Rest pauses the slots that the load balancer wants to move.
 	balancer := balance.Start(balance.Config{
 		Self: s.self, Life: s.life, Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, Grains: s.hosts.Grains, Every: s.config.BalanceEvery,
 		Rest: s.hosts.Rest,
 	})
 
 	s.health.Watch(balancer.Examine)
+
+	// Ahead is the clock skew of a simulated silo. Stranded reports whether a store's handover has failed.
 	s.reporter = reports.New(reports.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.checker,
 		Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables, Administrators: s.config.administrators(), Hosts: s.hosts,
@@ -194,6 +204,8 @@ func (s *run) serve(ctx context.Context) error {
 	})
 	s.self.Views.Subscribe(watcher.Moved)
 
+	// Before slots move, WindDown waits for their background work, and Seal stops the work that is left. Needed returns an error
+	// if a store must not be removed. Require makes builds that lack a format refuse the directory.
 	driver := membership.NewDriver(membership.DriverConfig{
 		Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, LedgerLog: s.ledgers.LedgerLog,
 		Logs: s.ledgers.Logs, Locate: s.self.Store.Where,
@@ -206,9 +218,9 @@ func (s *run) serve(ctx context.Context) error {
 	})
 
 	s.life.Go(func() { driver.Run(s.life.Context()) })
-	s.life.Go(func() { s.admission.Load().Readmit(s.life.Context()) })
-	s.life.Go(func() { s.self.WatchDismissal(s.ledgers.MembershipLog, s.ledgers.LedgerLog) })
-	s.life.Go(func() { s.self.Advance(s.life.Context(), s.health, s.membership.Serving()) })
+	s.life.Go(func() { s.admission.Load().Readmit(s.life.Context()) })                        // repeats the join request while no leader is known
+	s.life.Go(func() { s.self.WatchDismissal(s.ledgers.MembershipLog, s.ledgers.LedgerLog) }) // detects this store's removal
+	s.life.Go(func() { s.self.Advance(s.life.Context(), s.health, s.membership.Serving()) })  // saves the markers that reveal old copies
 	s.life.Go(func() { s.maintainer.ForgetClients(s.life.Context()) })
 	s.maintainer.Start()
 	stopWaiting := s.joiner.SayWaiting("for a majority of the silos of " + s.silo.source.String())
@@ -217,7 +229,7 @@ func (s *run) serve(ctx context.Context) error {
 	for _, group := range []*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog} {
 		select {
 		case <-group.Ready():
-		case <-s.self.Dismissed():
+		case <-s.self.Dismissed(): // the store was removed permanently, or is an old copy
 			return fmt.Errorf("silo: %w", s.self.Dismissal())
 		case <-ctx.Done():
 			return fmt.Errorf("silo: replaying the cluster's logs: %w", context.Cause(ctx))
@@ -227,6 +239,8 @@ func (s *run) serve(ctx context.Context) error {
 	// The directories of several ledgers may be copies that were taken at different times. Compare detects that.
 	s.life.Go(s.hosts.Leaders.Compare)
 	stores, _ := s.ledgers.Members()
+
+	// Pass compares the variables with the ledger and the other stores, and then marks them as trusted.
 	if err := verifier.Pass(ctx, s.history, stores); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
@@ -255,8 +269,8 @@ func (s *run) serve(ctx context.Context) error {
 	}
 
 	s.history.Entered()
-	s.life.Go(s.record.Tend)
-	s.life.Go(s.maintainer.ConfirmLogged)
+	s.life.Go(s.record.Tend)              // keeps this silo's copy of the schemas up to date
+	s.life.Go(s.maintainer.ConfirmLogged) // tells ledger 0 up to which position this silo's variables are durable
 	s.membership.Join()
 
 	select {
@@ -289,7 +303,7 @@ func (s *run) serve(ctx context.Context) error {
 	}
 
 	s.life.Go(s.history.AskUptime)
-	s.life.Go(s.undeclared.Spread)
+	s.life.Go(s.undeclared.Spread) // replicates the stored variables that the build does not declare
 	s.life.Go(s.hosts.FinishDeletions)
 	s.life.Go(s.admin.Load().FollowErasures)
 	s.life.Go(s.admin.Load().ShareLogins)
@@ -323,6 +337,8 @@ func (s *run) watchHealth() {
 
 // finishRestore is the last startup step. It completes a restore.
 func (s *run) finishRestore(ctx context.Context) error {
+	// WatchRivals reports a second cluster that was bootstrapped beside this one. Its argument is the cluster that was backed up,
+	// if any.
 	s.joiner.WatchRivals(s.ledgers.Eras.History().Founding().From)
 	return s.restore.Finish(ctx, s.hosts.Events)
 }

@@ -162,6 +162,7 @@ func (f *appHandler) unready() error {
 
 // listen serves an address until the server is closed. Without an address the server does nothing.
 func (f *appHandler) listen(field, addr string, h http.Handler, tlsConfig *tls.Config) (*http.Server, error) {
+	// bodies.InTime gives the body of each request a deadline.
 	server := &http.Server{
 		Handler: bodies.InTime(h, f.bodyTime), Protocols: new(http.Protocols),
 		TLSConfig: tlsConfig.Clone(), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout,

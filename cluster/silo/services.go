@@ -73,7 +73,7 @@ const (
 func (s *server) startServices() {
 	state := &s.services
 
-	// TellerKey lets a service notify observers through the silo, as a turn can.
+	// TellerKey lets a service notify observers (the callbacks of clients) through the silo, as a turn can.
 	state.life, state.cancel = context.WithCancel(context.WithValue(context.WithValue(context.Background(), serviceKey{}, s), wire.TellerKey{}, &s.entryPoint))
 	state.done = map[string]chan struct{}{}
 	for i, service := range s.config.Services {

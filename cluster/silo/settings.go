@@ -57,7 +57,7 @@ func (s *run) asMember() view.Member {
 			{Name: versions.SettingMessage, Value: strconv.Itoa(s.config.MaxMessage)},
 			{Name: view.BuildVersion, Value: versions.Module()},
 			view.FormatVersion(),
-			builds.Shown,
+			builds.Shown, // this silo adds its build to the cluster's record of schemas
 			view.ZoneVersion(s.config.Zone, s.config.LeaderZone),
 			view.DiskVersion(s.config.DataDir != ""),
 		},
@@ -83,7 +83,7 @@ func (s *run) asMember() view.Member {
 	}
 
 	m.Versions = append(m.Versions, view.GroupingVersions(s.silo.kinds)...)
-	m.Versions = append(m.Versions, view.GatherVersions(s.silo.kinds)...)
+	m.Versions = append(m.Versions, view.GatherVersions(s.silo.kinds)...) // the kinds that are placed with their ledgers
 	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfFields(s.silo.kinds)...)
 

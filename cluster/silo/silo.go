@@ -127,7 +127,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 
 	if list, ok := source.(discovery.Static); ok && c.Network == nil {
 		var other string
-		c.Advertise, other = address.Spelled(address.Canonical(c.Advertise), list)
+		c.Advertise, other = address.Spelled(address.Canonical(c.Advertise), list) // adopt the form in which the list writes this address
 		if other != "" {
 			c.Logger.Warn("Config.Join may name this silo in another way than its own address: "+
 				"write both in the same way if it is to be one of the bootstrap silos",
@@ -198,7 +198,7 @@ func (s *server) supervise() {
 		case <-s.drainRequested:
 			s.drain()
 			return
-		case <-s.run.self.Dismissed():
+		case <-s.run.self.Dismissed(): // the store was removed permanently, or is an old copy
 			s.fail(fmt.Errorf("silo: %w", s.run.self.Dismissal()))
 			return
 		case <-s.run.membership.Removed():
@@ -222,6 +222,8 @@ func (s *server) supervise() {
 func (s *server) replaceRun() error {
 	old := s.run
 	old.edges.Suspend() // The handover exchanges changes with the other silos.
+
+	// disks.Try calls a function, and stops waiting for it if the disk stalls.
 	old.disks.Try(func() {
 		old.hosts.Grains.Drop()
 		old.handOverWrites(s.stopDeadlineCtx, removedHandoverTimeout) // Stop may come before the next incarnation serves
@@ -322,7 +324,7 @@ func kindsByName(list []wire.Kind) (map[string]wire.Kind, error) {
 		}
 	}
 
-	if withLedger > view.MaxGathered {
+	if withLedger > view.MaxGathered { // the limit for kinds that are placed with their ledgers
 		return nil, &ConfigError{
 			"Grains",
 			fmt.Sprintf("%d kinds have //grain:place ledger, and a silo can have %d: remove it from some", withLedger, view.MaxGathered),

@@ -109,7 +109,7 @@ func (s *Silo) StaffHandler(login StaffLogin) http.Handler {
 			if err != nil {
 				return nil, err
 			}
-			return edges.Addresses{Edges: r.edges}, nil
+			return edges.Addresses{Edges: r.edges}, nil // the type that signs file URLs also knows the revocations
 		},
 	})
 }

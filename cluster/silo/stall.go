@@ -19,7 +19,7 @@ import (
 func (s *server) watchDisks(r *run) *disks.Disks {
 	providers := map[string]disks.OwnDisk{} // by directory
 	for name := range s.kinds {
-		oldProvider, newProvider := txnhost.Ends(r.config.States, name)
+		oldProvider, newProvider := txnhost.Ends(r.config.States, name) // the second is nil unless the states are being moved
 		for _, p := range []any{oldProvider, newProvider} {
 			if d, ok := p.(disks.OwnDisk); ok {
 				dir, _ := d.CheckDisk(0, r.config.DiskTimeout)
@@ -56,7 +56,7 @@ func (s *server) cutOff(r *run, err error) {
 
 	r.life.End()
 	go r.hosts.Grains.Drop()
-	go r.hosts.Blocks.Stop()
+	go r.hosts.Blocks.Stop() // the transaction coordinator
 	go r.edges.Close(r.life.Context())
 	ctx, cancel := context.WithTimeout(context.Background(), disks.NotifyTime/2)
 	defer cancel()

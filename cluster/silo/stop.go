@@ -21,6 +21,9 @@ import (
 // variables (handover.go), the leadership of the logs, sessions, votes, and replicas of ledgers. Then it waits for clients to
 // switch to other silos. close ends any remaining sessions and closes the components. Both go through s.disks, so that neither
 // waits for a stalled disk.
+//
+// membership.SomebodyElse reports whether another silo is active. lifetime.AtOnce calls a function concurrently for each item, and
+// waits for all calls.
 
 // leave hands everything that the silo holds, including leadership, over to the other silos. Its error is an ErrNotHandedOver.
 func (s *run) leave(ctx context.Context) error {
@@ -40,16 +43,16 @@ func (s *run) leave(ctx context.Context) error {
 // also hands over everything else. The silo has not left if it was removed, is alone, is cut off or is out of time, or if its
 // membership log has failed.
 func (s *run) handOverAll(ctx context.Context) error {
-	finishEvents := s.hosts.Provider.BeginHandOver(ctx)
+	finishEvents := s.hosts.Provider.BeginHandOver(ctx) // the provider of streams
 	defer finishEvents()
 
 	requestCounts := s.self.Node.Clients() // how many requests each client has sent, by its address
 	if deadline, ok := ctx.Deadline(); ok {
-		s.hosts.FinishBy(deadline)
+		s.hosts.FinishBy(deadline) // background work that would miss the deadline will be cancelled
 	}
 	complete := s.leaveMembership(ctx)
 	if errors.Is(context.Cause(ctx), errStopTakesOver) {
-		return nil // the variables must not be frozen yet
+		return nil // Stop has interrupted a drain, and the variables must keep serving until it continues
 	}
 
 	left := s.membership.HasLeft() // read before hosts.Finish, during which the last silo may leave with no other silo to hand over to
@@ -134,7 +137,7 @@ func (s *run) handOverVotes(ctx context.Context) bool {
 			for _, successor := range staying { // a leader does not remove its own vote
 				_ = g.HandTo(successor.Server) // repeated until the leadership has moved
 			}
-			backoff.Sleep(ctx, membership.GovernEvery/5)
+			backoff.Sleep(ctx, membership.GovernEvery/5) // GovernEvery is how often a leader checks whether to reconfigure its log
 		}
 
 		if members, _ := g.Members(); members.Self == consensus.Voter && s.membership.SomebodyElse() {

@@ -24,7 +24,8 @@ type Config struct {
 	Listen string
 	// Advertise is the host:port that others use to reach Listen, if it differs. The node's id is a hash of it.
 	Advertise string
-	// Join lists the host:port of contacts. It may include this node. With [overlay.Static] membership, they are its neighbours.
+	// Join lists the host:port of contacts: the seed nodes through which this node joins. It may include this node. With
+	// [overlay.Static] membership, they are its neighbours.
 	Join []string
 	// Monitors lists the host:port of the nodes that this one reports its links to.
 	Monitors []string
@@ -41,7 +42,8 @@ type Config struct {
 	// OnEvent gets the events in order, on one goroutine. It may call the node, except for Stop. While 16 MiB of events wait for
 	// it, the node reads nothing and refuses broadcasts. If that persists, the node loses its links.
 	OnEvent func(overlay.Event)
-	// Logger logs alerts, and contacts that cannot be reached. Default slog.Default().
+	// Logger logs the problems that this node finds as a monitor (overlay.Alert), and contacts that cannot be reached. Default
+	// slog.Default().
 	Logger *slog.Logger
 }
 

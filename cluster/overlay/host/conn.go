@@ -17,9 +17,9 @@ import (
 )
 
 // This file has the TCP connections of a node. The first packet for a peer dials it (transmit), and accept accepts incoming
-// connections. After the hellos (hello.go), serve starts a reader, which steps the state machine with each packet, and a writer,
-// which sends the packets that transmit has queued. When the connection that is in use for a peer breaks, the state machine is
-// told that the peer is unreachable.
+// connections. After both ends have sent their handshake message, the hello (hello.go), serve starts a reader, which steps the
+// state machine with each packet, and a writer, which sends the packets that transmit has queued. When the connection that is in
+// use for a peer breaks, the state machine is told that the peer is unreachable.
 
 // After the hellos a connection carries packets, each prefixed with its length as a varint. Packets that do not fit into the
 // queue are dropped, which is safe because the state machine tolerates packet loss.

@@ -12,9 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// The application names contacts and monitors by address, and the state machine needs their ids. So for each address a goroutine
-// dials until a node sends its hello (resolve), and then gives that node to the state machine. Start, Join and ReportTo start
-// these goroutines. Joined reports their errors.
+// The application names contacts (seed nodes) and monitors (the nodes to which this one reports its links) by address, and the
+// state machine needs their ids. So for each address a goroutine dials until a node sends its hello, the handshake message with
+// its id (resolve), and then gives that node to the state machine. Start, Join and ReportTo start these goroutines. Joined reports
+// their errors.
 
 // contact is an address that the node was told to join. The id of the node at that address is known only when it answers.
 type contact struct {

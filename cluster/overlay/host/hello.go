@@ -15,8 +15,8 @@ import (
 )
 
 // Both ends begin a connection with a hello, inside TLS if TLS is used. A hello consists of the magic string, whose last byte is
-// the protocol version; the membership, id and incarnation; the lengths of the name and the address; and then the name and the
-// address.
+// the protocol version; the membership protocol, the id and the incarnation; the lengths of the name and the address; and then the
+// name and the address.
 const (
 	magic        = "martinelli overlay\x01"
 	helloTimeout = 5 * time.Second
@@ -38,7 +38,7 @@ func (h hello) encode() []byte {
 }
 
 func readHello(r io.Reader, addr string) (hello, error) {
-	// After the magic: the membership (1 byte), the id (8), the incarnation (8), and the lengths of name (1) and address
+	// After the magic: the membership protocol (1 byte), the id (8), the incarnation (8), and the lengths of name (1) and address
 	// (1).
 	var head [len(magic) + 19]byte
 	if _, err := io.ReadFull(r, head[:len(magic)]); err != nil {

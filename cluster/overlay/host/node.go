@@ -50,7 +50,7 @@ type Node struct {
 	conns      map[*conn]struct{}
 	routes     map[machine.NodeID]*conn // the connection over which to send to each node
 	queued     int                      // the bytes queued on all conns
-	handshakes map[string]int           // accepted connections without a hello, by host; "" counts all
+	handshakes map[string]int           // accepted connections whose handshake is pending, by host; "" counts all
 	contacts   map[string]*contact
 	stopped    bool
 }

@@ -14,8 +14,8 @@ import (
 	"sync"
 )
 
-// CertificateName is the default of TLS.Name. It is not the name of silos, so a node that shares their CA
-// cannot act as one.
+// CertificateName is the default of TLS.Name. It differs from the DNS name in the certificates of silos, so a node that shares
+// their CA cannot act as one.
 const CertificateName = "overlay.martinelli"
 
 // TLS names the files with which a node authenticates itself, and verifies other nodes. The zero value means no TLS. The files

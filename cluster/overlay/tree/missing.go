@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
+// In an epidemic broadcast tree (Plumtree), a neighbour sends either a payload or only an announcement of its id. To graft a
+// neighbour is to ask it for the payload, and for all later ones.
+
 // maxDoublings limits the exponential backoff between two grafts.
 const maxDoublings = 5
 

@@ -2,6 +2,9 @@ package tree
 
 import "slices"
 
+// These are epidemic broadcast trees (Plumtree). The root is the node where a payload originates. An eager link carries payloads,
+// and a lazy link only announcements of their ids. A payload floods if it is sent over every link.
+
 // Tree is one node's part of a tree. N identifies neighbours. In the zero Tree all links are eager, including those to new
 // neighbours.
 type Tree[N comparable] struct {

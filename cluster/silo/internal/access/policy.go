@@ -30,7 +30,7 @@ type Config struct {
 	AuthorizeRead func(context.Context, wire.Reading) error
 }
 
-// Policy checks the requests of clients against the hooks and the ledger.
+// Policy checks the requests of clients against the hooks (Authorize and AuthorizeRead) and the ledger.
 type Policy struct {
 	Config
 	owners ownerCache
@@ -42,13 +42,14 @@ func New(c Config) *Policy {
 }
 
 // Denied asks Config.Authorize whether the sender may perform the access a. details has the rest of the request, which hooks and
-// rules find in their context. Call it only if Authorize is set.
+// rules find in their context. It returns nil if the access is allowed. Call it only if Authorize is set.
 func (s *Policy) Denied(ctx context.Context, from actor.Peer, a wire.Access, details *wire.Asked) error {
 	a.Principal = from.Principal
 	return s.mayAccess(hookContext(ctx, from, details), a)
 }
 
-// hookContext returns the context for a hook, which identifies the sender. A sender without an address is a session.
+// hookContext returns the context for a hook, which identifies the sender. A sender without an address is a session: the WebSocket
+// connection of a device or a client.
 func hookContext(ctx context.Context, from actor.Peer, a *wire.Asked) context.Context {
 	a.Origin = wire.Origin{Principal: from.Principal, Client: true, Session: from.Addr == "", Direct: true}
 	if a.Origin.Session {
@@ -123,8 +124,8 @@ func operationsOn(all []commit.Operation) func(wire.ID) [][]byte {
 	}
 }
 
-// CheckDecision rejects a decision that a silo could not apply, before it is in the log. An example is an operation on a variable
-// or a field that the build of some member lacks. It checks the transactions of silos too.
+// CheckDecision rejects a decision (the commit record of a transaction) that a silo could not apply, before it is in the log. An
+// example is an operation on a variable or a field that the build of some member lacks. It checks the transactions of silos too.
 func (s *Policy) CheckDecision(d commit.Decision) error {
 	for _, o := range d.Ops {
 		if err := variablehost.CheckID(o.Variable); err != nil {
@@ -141,8 +142,8 @@ func (s *Policy) CheckDecision(d commit.Decision) error {
 	return variablehost.AdmitBlock(s.Kinds, d.Ops)
 }
 
-// checkSiloRecords refuses a client's transaction that writes the key from which devices' peer tickets are derived
-// (ledgers.PeerKeyRecord), or another record that only silos write, whatever Config.Authorize allows.
+// checkSiloRecords refuses a client's transaction that writes the key from which the secrets for authentication between devices
+// are derived (ledgers.PeerKeyRecord), or another record that only silos write, whatever Config.Authorize allows.
 func checkSiloRecords(d commit.Decision) error {
 	for _, w := range d.Writes {
 		if w.Key.Grain.Kind() == ledgers.PeerKeyRecord.Grain.Kind() || ledgers.IsOwnRecord(w.Key) {

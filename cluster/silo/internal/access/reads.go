@@ -22,6 +22,8 @@ func (s *Policy) GroupUnreadable(ctx context.Context, from actor.Peer, r wire.Re
 	if from.Silo {
 		return nil
 	}
+
+	// Closed and ClosedVariable return an error for the views and variables that only silos may use.
 	if err := cmp.Or(guard.Closed(r.View), guard.ClosedVariable(r.Variable)); err != nil || s.AuthorizeRead == nil {
 		return err
 	}
@@ -40,10 +42,12 @@ func (s *Policy) VariableUnreadable(ctx context.Context, from actor.Peer, b []by
 		return nil
 	}
 
-	id, keys, prepares := variablehost.Read(b)
+	id, keys, prepares := variablehost.Read(b) // what the request would read
 	if id.IsZero() || prepares && s.Authorize == nil {
 		return nil
 	}
+
+	// Denied returns nil if Config.Authorize allows the write. wire.Asked has the details of the request, for the hook.
 	if prepares && s.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{InBlock: true, Op: variablehost.Operation(b)}) == nil {
 		return nil // b prepares a write, and a client that may write a variable may also see the state that the write reads
 	}

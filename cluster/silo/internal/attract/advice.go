@@ -10,6 +10,10 @@ import (
 )
 
 // This file writes the advice of the health warning about contention.
+//
+// A kind of grains is co-located while it is placed on the leaders of its ledgers, and is spread over all silos otherwise. A kind
+// is pinned if a move could end a timer, an observer or an open iterator of one of its grains. A pool is a slot table in the
+// membership, which some kinds share.
 
 // spreadReason is a reason why a kind stays spread instead of being co-located. It covers the reasons that only the leader of
 // the membership log can determine. Its numeric values are sent to other silos.
@@ -25,8 +29,8 @@ const (
 	spreadReasonLoad
 )
 
-// adviceTTL is how long a reason against co-location (a blocker or a spreadReason) is mentioned in the advice after it was last
-// seen.
+// adviceTTL is how long a reason against co-location (a spreadReason, or a blocker: see usage.go) is mentioned in the advice after
+// it was last seen.
 const adviceTTL = 10 * time.Second
 
 const (
@@ -79,7 +83,7 @@ func (s *Attractor) whyNotColocated(kind string) (reason, remedy string) {
 	switch {
 	case t.WithLedger(kind) || grain.WithLedger:
 		return "", ""
-	case grain.Sealed:
+	case grain.Sealed: // one of the framework's own kinds
 		return "the framework places them", ""
 	case grainhost.HasPlacement(grain):
 		return "a directive places them", ""

@@ -23,9 +23,11 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Each silo takes a sample at each tick. If its load could justify a move, it tells the leader of the membership log. That leader
-// then asks all silos for their samples, and passes them to the controller, which decides. So silos with little load send
-// nothing.
+// Each silo takes a sample of its load at each tick of a timer. If its load could justify a move, it tells the leader of the
+// membership log. That leader then asks all silos for their samples, and passes them to the controller, which decides. That is a
+// round. So silos with little load send nothing.
+//
+// A kind of grains is co-located while it is placed on the leaders of its ledgers, and is spread over all silos otherwise.
 
 const (
 	// tickEvery is the period of a sample.

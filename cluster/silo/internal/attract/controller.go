@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// A kind of grains is co-located while it is placed on the leaders of its ledgers, and is spread over all silos otherwise. In a
+// round, the leader of the membership log collects a sample of measurements from each silo. A kind is pinned if a move could end a
+// timer, an observer or an open iterator of one of its grains. A pool is a slot table in the membership, which some kinds share.
+
 // controller decides which kinds move. It has one rule: a set of kinds goes where the busiest silo spends less time on it
 // (cost.go). Three things keep it from moving back and forth:
 //

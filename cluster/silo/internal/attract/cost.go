@@ -3,9 +3,9 @@ package attract
 import "time"
 
 // This file predicts how much time per second the busiest silo spends on a set of kinds, both when they are spread and when they
-// are co-located. The busiest silo is assumed to be the one that leads the most ledgers. The time of methods is measured. The
-// runtime's own work is spread over many goroutines, so it is counted and multiplied by the following costs. These are fitted to
-// the CPU time of silo processes under the purchases and transfers of integration/bench.
+// are co-located with their ledgers' leaders. The busiest silo is assumed to be the one that leads the most ledgers. The time of
+// methods is measured. The runtime's own work is spread over many goroutines, so it is counted and multiplied by the following
+// costs. These are fitted to the CPU time of silo processes under the purchases and transfers of integration/bench.
 const (
 	// requestCost is what a grain's silo spends on a request and its reply, such as the call that begins a transaction.
 	requestCost = 25 * time.Microsecond
@@ -61,7 +61,7 @@ func predict(u usage, silos int, share float64) costs {
 	}
 }
 
-// preference is the placement that a round favors.
+// preference is the placement that one round of measurements favors.
 type preference int8
 
 const (

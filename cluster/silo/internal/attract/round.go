@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// A kind of grains is co-located while it is placed on the leaders of its ledgers, and is spread over all silos otherwise. A kind
+// is pinned if a move could end a timer, an observer or an open iterator of one of its grains. A pool is a slot table in the
+// membership, which some kinds share. Two kinds are co-accessed (usage.Partners) if one transaction has used both.
+
 // round is one round of sampling: the samples that the leader has collected from the silos, as the input of one decision.
 type round struct {
 	table *view.Table
@@ -25,7 +29,7 @@ func (r round) isSteady() bool {
 		}
 	}
 
-	return r.table.Settled() && len(r.leaders()) > 0
+	return r.table.Settled() && len(r.leaders()) > 0 // Settled means that no slot is waiting to move
 }
 
 // leaders returns the silos to which co-located grains go, each with its share of them.

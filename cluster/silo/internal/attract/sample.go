@@ -14,7 +14,7 @@ type sample struct {
 }
 
 // usage describes one kind on one silo. A transaction is counted for one of its kinds, and only if it would run on a single silo
-// once its kinds are co-located. In a sample, the counts and Work are per second.
+// once its kinds are co-located with their ledgers' leaders. In a sample, the counts and Work are per second.
 type usage struct {
 	Transactions float64  `json:"transactions,omitempty"`
 	Callees      float64  `json:"callees,omitempty"`   // the other grains that the first attempts have called
@@ -28,7 +28,7 @@ type usage struct {
 	Pinned   bool          `json:"pinned,omitempty"`   // a move could end timers, observers or open iterators
 }
 
-// add adds the counts of another silo or kind. It does not change Partners, the list of co-accessed kinds.
+// add adds the counts of another silo or kind. It does not change Partners, the other kinds that its transactions use.
 func (u *usage) add(other usage) {
 	u.Transactions += other.Transactions
 	u.Callees += other.Callees
@@ -70,6 +70,6 @@ func (s sample) isLowOnMemory() bool { return float64(s.Memory) > highWatermark*
 
 // sampleRequest asks a silo for its sample.
 type sampleRequest struct {
-	// Obstacles holds the reasons why kinds stay spread, by kind. They are from the last round.
+	// Obstacles holds the reasons why kinds stay spread over all silos, by kind. They are from the last round of sampling.
 	Obstacles map[string]spreadReason `json:"obstacles,omitempty"`
 }

@@ -12,7 +12,10 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// counter counts the attempts that one silo has coordinated.
+// A kind of grains is co-located while it is placed on the leaders of its ledgers, and is spread over all silos otherwise. A kind
+// is pinned if a move could end a timer, an observer or an open iterator of one of its grains.
+
+// counter counts the transaction attempts that one silo has coordinated.
 type counter struct {
 	views   *view.Holder
 	ledgers view.Ledgers
