@@ -6,6 +6,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// In these messages, Session is set if there is a session token, whose entries are Stamps. Tail is set for a watcher of a
+// variable. Its cursor is Trail and Number, and Novelties are the deltas after that cursor. Once is the id of a write that must
+// take effect only once, and Silo is the replica that may already have made it. An observer is a callback of a client that grains
+// can call, and a wire.Told is one such call.
+
 // Op is the operation that a request asks of its service. The numbers are part of the wire format.
 type Op uint8
 
@@ -43,7 +48,7 @@ type Request struct {
 	Op Op `pb:"1"`
 	// To is a grain, a variable, or a family with an empty key.
 	To wire.ID `pb:"2=Kind,get=nameOf 3=Key"`
-	// Body is the arguments of a call, an operation, a partial read (wire.Question), or an encoded call of an observer (wire.Told).
+	// Body is the arguments of a call, an operation, a partial read (wire.Question), or an encoded wire.Told.
 	Body []byte `pb:"4"`
 	// Block is the transaction attempt that the request belongs to, by the number that the silo gave it in this session, or 0.
 	Block uint64 `pb:"5"`
@@ -58,9 +63,7 @@ type Request struct {
 	Method wire.MethodInfo `pb:"10=Number 11=Name,get=nameOf 12=ReadOnly 13=Idempotent 14=OneWay"`
 	Values *wire.Values    `pb:"16,once,put=.Append,get=wire.DecodeValues,type=wire.Values"`
 
-	// The following fields carry a wire.Consistency. Session is set if there is a session token, whose entries are Stamps. Tail is
-	// set for a watcher, whose cursor is Trail and Number. Once is the id of a write that must take effect only once, and Silo is
-	// the replica that may already have made it.
+	// The following fields carry a wire.Consistency.
 	Level   wire.Level   `pb:"17"`
 	Session bool         `pb:"18"`
 	Tail    bool         `pb:"19"`
@@ -73,8 +76,7 @@ type Request struct {
 	// and lists the replicas. So the client knows where to repeat the write, even if it gets no answer.
 	Only string `pb:"25,get=nameOf"`
 
-	// Observer is the client's number of an observer (a callback that grains can call), and Key the secret by which a later
-	// session takes it over.
+	// Observer is the client's number of an observer, and Key the secret by which a later session takes it over.
 	Observer uint64 `pb:"26"`
 	Key      string `pb:"27,get=nameOf"`
 }
@@ -131,7 +133,7 @@ type Reply struct {
 	Error error  `pb:"2,once,put=appendError,dec=decodeError,type=wire.Error"`
 	Body  []byte `pb:"3"`
 	// Number is a client number, a wire.Outcome, or together with Trail the cursor of a watcher (wire.Tail). With a client
-	// number, the sequence numbers begin after Trail. Novelties are the deltas after the watcher's previous cursor.
+	// number, the sequence numbers begin after Trail.
 	Number    uint64   `pb:"4"`
 	Trail     uint64   `pb:"5"`
 	Novelties [][]byte `pb:"6,counted"`
