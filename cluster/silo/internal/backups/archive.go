@@ -11,7 +11,8 @@ import (
 
 // This file adds the events of streams to a backup, if the silos run the event servers themselves. Preparing them may take
 // minutes, so it happens on a goroutine before any ledger is paused. The backup's client repeats link.BackupPrepare until the
-// reply's field End is set. captureAt later adds the events to the capture.
+// reply's field End is set. captureAt later adds the events to the capture, which is the set of snapshots that this silo takes
+// for the backup.
 
 // archiver is an event log that the silos store themselves. One silo writes it into a backup.
 type archiver interface {

@@ -32,7 +32,8 @@ type Config struct {
 	Files          *files.Files
 }
 
-// Backups serves the steps of a backup.
+// Backups serves the steps of a backup. It pauses the ledgers, and takes a set of snapshots (a capture), which the backup's
+// client then pulls.
 type Backups struct {
 	Config
 	captures  captures
@@ -67,7 +68,8 @@ func (s *Backups) Serve(ctx context.Context, from actor.Peer, payload []byte) ([
 	return reply.Append(nil), nil
 }
 
-// runStep executes one step. The package comment lists them.
+// runStep executes one step. The package comment lists them. FSM.Gate pauses a ledger: Hold stops it from applying entries, and
+// Open resumes it. FSM.Drained is the position up to which this silo's variables have the changes of transactions.
 func (s *Backups) runStep(ctx context.Context, r *link.BackupRequest) (*link.BackupReply, error) {
 	reply := &link.BackupReply{Status: link.AdminOK}
 	switch r.Op {
@@ -100,6 +102,7 @@ func (s *Backups) runStep(ctx context.Context, r *link.BackupRequest) (*link.Bac
 		}
 
 		var err error
+		// Stayed tells the client that the ledger has applied nothing since the capture.
 		reply.Stayed, err = s.captures.confirm(r.Backup, upTo, paused)
 		return reply, err
 	case link.BackupPull:

@@ -130,7 +130,7 @@ func (b *captures) close() error {
 var errNoCapture = errors.New("it has dropped what it had captured, perhaps because it is stopping: back up again")
 
 // confirm decides whether a capture is valid. paused reports whether the ledger was still paused when all silos had captured,
-// and upTo is the position at which it was paused. If the gate had opened earlier, the capture is dropped: what this silo has
+// and upTo is the position at which it was paused. If the ledger had resumed earlier, the capture is dropped: what this silo has
 // applied since then may be in the later capture of another silo.
 func (b *captures) confirm(id, upTo uint64, paused bool) (stayed bool, err error) {
 	b.mu.Lock()
@@ -230,8 +230,9 @@ func (p *part) pull(seq uint64) (data []byte, end bool, err error) {
 
 // answer answers a pull. Pulls are numbered from 1, and the last one may be repeated.
 //
-// In an incremental backup the first pull asks for hash lists. Each answer then has the hash list of the next chunk, and the
-// sections of the previous chunk that the pull wants (r.Wanted). The part ends when no hash list is left.
+// In an incremental backup the first pull asks for hash lists (outlines, in the API), which have the sizes and hashes of the
+// sections of a chunk. Each answer then has the hash list of the next chunk, and the sections of the previous chunk that the pull
+// wants (r.Wanted). The part ends when no hash list is left.
 func (p *part) answer(r *link.BackupRequest) (reply link.BackupReply, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

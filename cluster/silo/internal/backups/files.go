@@ -13,7 +13,7 @@ import (
 )
 
 // This file lets a backup pull the contents of stored files (package grains/files). They are not captured: each is read from the
-// provider when it is pulled, and is not removed while a capture exists.
+// provider when it is pulled, and is not removed while a capture (the snapshots that this silo has taken for a backup) exists.
 
 // Capturing reports whether this silo has a capture. The contents of files must not be removed meanwhile, because the capture may
 // have their records.
@@ -23,7 +23,8 @@ func (s *Backups) Capturing() bool {
 	return s.captures.current != nil
 }
 
-// describeFiles completes the answer to link.BackupCapture.
+// describeFiles completes the answer to link.BackupCapture. Files reports whether the cluster has stored files, and Stores
+// whether this silo's build has a file store.
 func (s *Backups) describeFiles(r *link.BackupRequest, reply *link.BackupReply) error {
 	reply.Files, reply.Stores = s.Files.Storage.IsUsed(), s.Files.Host != nil
 	if reply.Files && !r.KnowsFiles {

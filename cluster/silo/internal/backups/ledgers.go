@@ -52,7 +52,8 @@ func (c *pausedSet) ledgersFor(backup uint64) []pausedLedger {
 	return c.paused
 }
 
-// pauseLedgers pauses the ledgers that this silo leads, and returns their numbers. Ledger 0 is paused already.
+// pauseLedgers pauses the ledgers that this silo leads, and returns their numbers. Ledger 0 is paused already. Gate.Hold stops a
+// ledger from applying entries, until Gate.Open.
 func (s *Backups) pauseLedgers(backup uint64) (numbers []int) {
 	if s.Ledgers.Layout.Count == 0 {
 		return nil
@@ -79,7 +80,8 @@ func (s *Backups) pauseLedgers(backup uint64) (numbers []int) {
 }
 
 // captureLedgers adds the paused ledgers to a capture, and arranges for its ledger 0 to be merged with the ledgers of all leaders
-// when it is pulled. leaders has the addresses of the silos that have paused ledgers 1 and up.
+// when it is pulled. leaders has the addresses of the silos that have paused ledgers 1 and up. A capture is the set of snapshots
+// that a silo takes for one backup.
 func (s *Backups) captureLedgers(ctx context.Context, c *capture, leaders []string) error {
 	if s.Ledgers.Layout.Count == 0 {
 		return nil
@@ -164,6 +166,7 @@ func (s *Backups) mergeInto(c *capture, leaders []string) {
 		snapshot := all.Snapshot()
 		defer snapshot.Release()
 
+		// Detach removes the data that belongs only to this cluster, so that another cluster can start from the rest.
 		snapshot.Detach()
 		return snapshot.Write(w)
 	})

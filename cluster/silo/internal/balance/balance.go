@@ -27,8 +27,8 @@ import (
 //  1. It takes the counts of all live silos. If one does not answer, the period does not count.
 //  2. The planner returns moves only if the plan from the previous period would have helped in this period too. So it needs
 //     consecutive complete periods, and is reset to its zero value after any gap.
-//  3. The holders pause the slots (pause.go). A busy slot cancels the plan.
-//  4. The leader proposes the moves to the membership log. The next view then seals the slots, which ends the pauses.
+//  3. The silos that serve the slots pause them (pause.go). A slot that still has running turns cancels the plan.
+//  4. The leader proposes the moves to the membership log. The next view keeps new turns out of the slots, which ends the pauses.
 
 // Config is what [Balancer] depends on.
 type Config struct {
@@ -38,7 +38,8 @@ type Config struct {
 	MembershipLog *consensus.Group // the log of the membership
 	Grains        *grainhost.Host
 	Every         time.Duration // silo.Config.BalanceEvery
-	// Rest pauses slots until end is called, and returns those in which work is still under way.
+	// Rest pauses slots until end is called, and returns those in which work is still under way. A view.Place identifies a slot:
+	// it has the slot's number and its pool, the table of slots that the kinds with the same hosting silos share.
 	Rest func(ctx context.Context, places []view.Place) (busy []view.Place, end func())
 }
 

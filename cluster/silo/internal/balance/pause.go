@@ -12,14 +12,17 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Before the leader proposes a plan, it pauses the plan's slots: their holders make new calls wait, and report which slots still
-// have turns. If any slot is busy, the leader abandons the plan. The request and the answer are each a view.Load without calls,
-// which lists the slots to pause and the busy slots respectively. A request without slots ends the pause.
+// Before the leader proposes a plan, it pauses the plan's slots: the silos that serve them (their holders) make new calls wait,
+// and report which slots still have turns. If any slot is busy, the leader abandons the plan. The request and the answer are each
+// a view.Load without calls, which lists the slots to pause and the busy slots respectively. A request without slots ends the
+// pause.
 
 // pauseTimeout is how long slots stay paused if their holder receives no further message about the plan.
 const pauseTimeout = 2 * time.Second
 
-// pauseSlots pauses the slots of moves at their holders, and returns the slots that are busy. Without moves it ends the pauses.
+// pauseSlots pauses the slots of moves at their holders, and returns the slots that are busy. Without moves it ends the pauses. A
+// view.Place identifies a slot: it has the slot's number and its pool, the table of slots that the kinds with the same hosting
+// silos share.
 func (s *Balancer) pauseSlots(ctx context.Context, t *view.Table, moves []view.Move) (busy []view.Place, _ error) {
 	var all view.Load
 	for _, m := range moves {
@@ -64,7 +67,7 @@ func placesOf(l view.Load) (all []view.Place) {
 }
 
 // servePause is the handler of link.ServiceRest. It replaces any earlier pause, and answers with the slots that are busy. The
-// pause lasts until the next view, or for pauseTimeout. If that view has the moves, it seals the slots: no new turn begins there.
+// pause lasts until the next view, or for pauseTimeout. If that view has the moves, no new turn begins in the slots.
 func (s *Balancer) servePause(ctx context.Context, request []byte) ([]byte, error) {
 	slots, err := view.DecodeLoad(request)
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 )
 
 // This file runs on silos that already belong to a cluster. They answer the join requests of stores that want to join a log
-// (link.ServiceAdmit). The first byte of a join request is the number of the Raft group. A silo that has moved repeats its join
-// request, so that the leaders learn its address.
+// (link.ServiceAdmit). The first byte of a join request is the number of the Raft group. A silo that has moved to another address
+// repeats its join request, so that the leaders learn its address.
 
 // AdmissionConfig is what [Admission] depends on.
 type AdmissionConfig struct {
@@ -99,6 +99,8 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	}
 
 	t := s.Self.Views.Current()
+	// AdmitsAt refuses a build that does not support the cluster's format. HasCopy reports whether a store has a replica of
+	// ledger 0.
 	if err := t.AdmitsAt(t.FormatOf(s.Membership.HasCopy), view.SiloID(a.ID), a.Format); err != nil {
 		return nil, actor.Refuse(err.Error())
 	}
@@ -199,7 +201,7 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 		admission, err := consensus.DecodeAdmission(answer)
 		removed := err == nil && admission.Standing == consensus.Removed && admission.ClusterID == s.Self.Cluster()
 		if removed && members.Self != consensus.Removed && !s.Membership.IsServing() {
-			s.Self.Dismiss()
+			s.Self.Dismiss() // the store can never be a member again, so this stops the silo
 		}
 
 		return

@@ -18,6 +18,7 @@ func (s *Joiner) Announce() {
 	}
 
 	s.announced = true
+	// Chore registers a health warning, which is shown while failing.Note keeps recording errors.
 	failing := s.Health.Chore("discovery", "the silo cannot announce itself, so others find it only if somebody else names it",
 		"See whether it may write to the source of Config.Join")
 	s.Life.Go(func() {

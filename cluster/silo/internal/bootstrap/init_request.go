@@ -14,7 +14,8 @@ import (
 
 // This file implements siloctl init, which exported names call an invitation. A silo that only waits to join can be told to
 // bootstrap a cluster with a list of silos. Package operations calls Invitable and Invite for the administrator's requests. The
-// startup waits in joinOrAwaitInit, which an init request interrupts.
+// startup waits in joinOrAwaitInit, which an init request interrupts. Each initial member of a cluster first promises, durably,
+// to bootstrap with exactly one list.
 
 // Belongs reports which cluster this silo belongs to, if any, and whether it waits for one.
 func (s *Joiner) Belongs() *link.AdminReply {

@@ -30,7 +30,9 @@ import (
 )
 
 // This file decides whether a store bootstraps a cluster or joins one, and retries until that succeeds. It runs on the startup
-// goroutine. Many functions take giveUp, which cancels the whole attempt with an error that no retry would fix.
+// goroutine. Many functions take giveUp, which cancels the whole attempt with an error that no retry would fix. Exported names
+// say "found" for "bootstrap". Each initial member of a cluster first promises, durably, to bootstrap with exactly one list of
+// silos. Store.Part returns the store's separate identity in the Raft group of ledger 0, and FoundPart bootstraps that identity.
 
 // Config is what [Joiner] depends on.
 type Config struct {
@@ -364,8 +366,8 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 			}
 		}
 
-		// A build that would misread the cluster's data is refused before it becomes a member. Two seeds are asked for the
-		// cluster's schemas, which describe the stored types.
+		// A build that would misread the cluster's data is refused before it becomes a member. JudgeByOthers asks two seeds for the
+		// cluster's schemas, which describe the stored types, and checks this build against them.
 		if err == nil && group == ledgers.MembershipGroup {
 			if err := s.Exchange.JudgeByOthers(ctx, seeds[:min(len(seeds), 2)]); err != nil {
 				return "", err

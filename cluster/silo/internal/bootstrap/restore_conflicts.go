@@ -37,7 +37,8 @@ type bootstrapAnswer struct {
 	Restores bool `json:"restores,omitempty"` // the silo has a backup, and has not bootstrapped a cluster yet
 }
 
-// ServeFounding is the handler of link.ServiceFounding.
+// ServeFounding is the handler of link.ServiceFounding. It reports this store's progress in bootstrapping (founding, in exported
+// names) or joining a cluster.
 func (s *Joiner) ServeFounding(context.Context, []byte) ([]byte, error) {
 	restores := s.Restore.Pending() // read before the answer, because the backup is removed after the bootstrap
 	a := s.Self.Store.Answer()

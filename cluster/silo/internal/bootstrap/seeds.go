@@ -109,20 +109,21 @@ func (s *Joiner) askSeed(ctx context.Context, addr string) (consensus.Answer, er
 
 	answer, err := consensus.DecodeAnswer(b)
 	if err == nil {
+		// Remember the address at which that store answers.
 		s.Self.Store.Seen(answer.StoreID, addr)
 	}
 
 	return answer, err
 }
 
-// CheckForOldCopy asks whether the directory is an old or second copy, before any log is opened. Such a copy lacks entries that
-// its store has acknowledged. A silo that does not know that would accept the copy's vote, and could be elected without those
-// entries.
+// CheckForOldCopy asks whether the data directory is an old or second copy, such as a restored disk snapshot, before any log is
+// opened. Such a copy lacks entries that its store has acknowledged. A silo that does not know that would accept the copy's vote,
+// and could be elected without those entries.
 //
 // The check itself is part of each connection's handshake (package identity): a silo that knows of a newer state of this store
 // than the directory has refuses, and Store.OldCopy then returns an error. So any request will do. It goes to the silos that the
-// store knows, and to the address of its last incarnation, from where it may have been copied a moment ago. Those silos also
-// report whether the schemas have changed meanwhile.
+// store knows (Store.Places), and to the address of its last incarnation, from where it may have been copied a moment ago. Those
+// silos also report whether the schemas have changed meanwhile, and JudgeByOthers checks this build against them.
 func (s *Joiner) CheckForOldCopy(ctx context.Context) error {
 	addrs := append(s.Self.Store.Places(identity.AskedAtOnce), s.Self.Before.Addr)
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return addr == "" || addr == s.Self.Addr })

@@ -17,7 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file edits data, and calls grains.
+// This file edits data, and calls grains. A row is a stored value as the page shows it, and its tag is a hash of that value, like
+// an ETag.
 
 var errConflict = httpError{
 	errors.New("this row exists already, or has changed since you opened it, so nothing was saved. Look at its current value, and try again"),
@@ -79,7 +80,7 @@ func (q *request) auditRow(action string, r records.Record) actor.Peer {
 
 func outcomeOf(d records.Done) (any, error) {
 	switch {
-	case d.Outcome == records.Kept:
+	case d.Outcome == records.Kept: // the stored value does not match the tag, and was not replaced
 		return nil, errConflict
 	case d.Outcome != "":
 		return d, nil

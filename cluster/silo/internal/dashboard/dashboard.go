@@ -205,7 +205,7 @@ func statusOf(err error) int {
 }
 
 // withStatus returns the error of a call or of a change, with the HTTP status for its outcome: whether it has run, has not run, or
-// may have run.
+// may have run. front.Explain reports that outcome in the field Fate.
 func withStatus(err error) error {
 	if err == nil {
 		return nil

@@ -75,7 +75,7 @@ func (q *request) writeRows(ctx context.Context, dest *boundedBuffer) error {
 	switch p, err := k.State(q.query.Get("state")); {
 	case k.Schema.Is == wire.IsVariable && err == nil:
 		table.State.Is = records.IsVariable
-	case k.Schema.Is == wire.IsVariable: // A variable that cannot be put is exported without tags.
+	case k.Schema.Is == wire.IsVariable: // A variable that cannot be edited is exported without tags (the hashes of its values).
 	case err != nil:
 		return badRequest(err)
 	case p.Is == wire.IsJournal:

@@ -12,7 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file describes the application, so that the page can build its tables and forms.
+// This file describes the application, so that the page can build its tables and forms. A records.Form is a type descriptor, from
+// which it derives table columns and input fields.
 
 // kind is a grain, a variable, a view, a saga, or a file store.
 type kind struct {

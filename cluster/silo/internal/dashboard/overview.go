@@ -24,7 +24,7 @@ type missingSilo struct {
 // gather asks all silos at once, and returns their reports by address. It outlasts the request, because other requests may share
 // the answer.
 func (q *request) gather(r records.Request) (map[string]*activity.Report, []missingSilo) {
-	ctx, cancel := context.WithTimeout(q.Life, live.Patience)
+	ctx, cancel := context.WithTimeout(q.Life, live.Patience) // Patience is the time that each silo has to answer.
 	defer cancel()
 
 	reports := map[string]*activity.Report{}

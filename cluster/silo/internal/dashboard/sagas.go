@@ -13,7 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file lists and controls the runs of sagas. A saga is named by its kind, such as "saga:buy".
+// This file lists and controls the runs of sagas. A saga is named by its kind, such as "saga:buy". A signal is a value that is
+// sent to a run. A repair replaces the data or the signals of a run that has paused after a failure. A tag is a hash of a stored
+// value, like an ETag.
 
 type runStatus struct {
 	txn.Status

@@ -17,7 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file reads the two types of tables: rows, which are paged by key, and the entries of a map, a set or a view.
+// This file reads the two types of tables: rows, which are paged by key, and the entries of a map, a set or a view. The tag of a
+// record is a hash of its value, like an ETag.
 
 // maxConcurrentLoads limits the concurrent loads of one page.
 const maxConcurrentLoads = 8
@@ -134,7 +135,7 @@ func (q *request) entries() (any, error) {
 	switch {
 	case errors.Is(err, errChanged) || latest.JSON != nil && ctx.Err() != nil:
 		return entriesOf(h, key, latest)
-	case front.Explain(err).Fate == front.NotRun:
+	case front.Explain(err).Fate == front.NotRun: // the query was not executed
 		return nil, withStatus(err)
 	}
 

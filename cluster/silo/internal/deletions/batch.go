@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// pollEvery is how often the queue's owner reads the queue. Retries use exponential backoff from that interval up to
-	// maxBackoff.
+	// pollEvery is how often the queue's owner, the one silo that processes the queue of deleted accounts, reads it. Retries use
+	// exponential backoff from that interval up to maxBackoff.
 	pollEvery, maxBackoff = time.Second, time.Minute
-	// settleTime is the minimum time that an account waits, so that its user's last calls have ended. They could store data
+	// minErasureDelay is the minimum time that an account waits, so that its user's last calls have ended. They could store data
 	// again.
-	settleTime = time.Minute
+	minErasureDelay = time.Minute
 	// takeOverTime is how long the silo that stored a deletion request may take to end the login itself. After that, the queue's
 	// owner ends it.
 	takeOverTime = 2 * time.Second
@@ -34,7 +34,8 @@ const (
 	maxErrorLength = 300
 )
 
-// Run finishes the deletions in the queue, until the incarnation ends.
+// Run finishes the deletions in the queue, until the incarnation ends. It erases the accounts in batches. An urgent account is
+// one for which an administrator waits. The fields named Obstacle hold the text of the last error.
 func (d *Deleter) Run() {
 	if d.settings.IsZero() {
 		return
@@ -76,7 +77,7 @@ func (d *Deleter) dueTime(a account, last batch) time.Time {
 		return due
 	}
 
-	for _, candidate := range []time.Time{a.Deleted.Add(min(settleTime, d.settings.Every)), last.Began.Add(d.settings.Every)} {
+	for _, candidate := range []time.Time{a.Deleted.Add(min(minErasureDelay, d.settings.Every)), last.Began.Add(d.settings.Every)} {
 		if candidate.After(due) && time.Until(candidate) <= 2*d.settings.Every {
 			due = candidate
 		}
@@ -156,7 +157,8 @@ func (e *erasure) succeeded(ctx context.Context, a account, err error) bool {
 	return false
 }
 
-// erase erases the accounts that can be erased. Its error concerns all of them.
+// erase erases the accounts that can be erased. Its error concerns all of them. It begins with records.StepSurvey, in which each
+// silo only describes itself.
 func (e *erasure) erase(ctx context.Context, due []account) error {
 	if err := e.checkBuilds(); err != nil {
 		return err
@@ -320,6 +322,7 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 
 	e.last = batch{Began: now}
 	keys := e.keysOf(accounts...)
+	// StepSweep removes the keys from the records that silos keep for themselves. StepPurge then rewrites each silo's files.
 	removal, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepSweep, Grains: keys, AwaitsRegions: true})
 	if err != nil {
 		return err

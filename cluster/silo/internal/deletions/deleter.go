@@ -94,6 +94,7 @@ func (d *Deleter) Delete(ctx context.Context, principal string, urgent bool) err
 	defer cancel()
 
 	if err := d.endLogin(ctx, principal, urgent); err != nil {
+		// WithoutFate removes the cause's own statement of the outcome, because this error reports the outcome as unknown.
 		return fmt.Errorf("the request is stored, but the login may not have ended yet: %s. The cluster keeps retrying: %w",
 			wire.WithoutFate(err.Error()), wire.ErrUnknown)
 	}
@@ -102,7 +103,7 @@ func (d *Deleter) Delete(ctx context.Context, principal string, urgent bool) err
 }
 
 // endLogin ends the login and the sessions of an account in the queue. In linked regions a person may have several principals.
-// The end of the login deletes that relation, so the person's other principals join the queue first.
+// The end of the login deletes that relation, so the person's other principals (aliases) join the queue first.
 func (d *Deleter) endLogin(ctx context.Context, principal string, urgent bool) error {
 	found, err := d.steps.StepAtAny(ctx, records.Erase{Step: records.StepAliases, Principal: principal})
 	if err != nil {
@@ -148,7 +149,7 @@ func (d *Deleter) List(ctx context.Context, principal string, limit int) (record
 
 	list := records.DeletedAccounts{Count: len(all), Accounts: []records.DeletedAccount{}}
 	region := d.hosts.Ledgers.Ledger.Region()
-	list.Unconfirmed = region.Unpurged()
+	list.Unconfirmed = region.Unpurged() // the other regions that have not confirmed all erasures yet
 
 	for _, a := range all[:min(limit, len(all))] {
 		entry := records.DeletedAccount{Principal: a.Principal, Deleted: a.Deleted, Urgent: a.Urgent, Obstacle: d.lastErrorOf(a, last)}

@@ -48,7 +48,8 @@ func shardKey(n uint64) commit.StateKey {
 	return commit.StateKey{Grain: wire.NewID("martinelli.deleted-accounts", strconv.FormatUint(n, 10)), State: wire.PlaceState}
 }
 
-// queue reads this silo's replica of ledger 0, and writes through the leader.
+// queue holds the deleted accounts, which are erased in batches. It reads this silo's replica of ledger 0, and writes through the
+// leader.
 type queue struct {
 	ledger      *commit.Ledger
 	coordinator *txnhost.Coordinator

@@ -58,7 +58,7 @@ type dataDisk struct {
 
 // CheckDisk implements OwnDisk.
 func (d dataDisk) CheckDisk(elapsed, limit time.Duration) (string, error) {
-	oldest := d.watched.Pass(elapsed)
+	oldest := d.watched.Pass(elapsed) // advances the waiting times, and returns the operation that has waited longest
 	d.oldestOp.Store(&oldest)
 	if oldest.For >= limit {
 		return d.path, &oldest

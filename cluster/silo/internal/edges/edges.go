@@ -45,7 +45,7 @@ type Config struct {
 	Logins     *logins.Registry
 	Activity   *activity.Log // nil without a dashboard
 	Simulated  bool          // the silo uses an in-memory network
-	HasStaff   bool          // staff sign in to the dashboard, which needs the time of each revocation
+	HasStaff   bool          // the application's staff sign in to the dashboard, which needs the time of each revocation
 
 	// As in silo.Config.
 	MaxMessage    int
@@ -57,17 +57,18 @@ type Config struct {
 	Friends       *gateway.Friends
 }
 
-// Edges holds the sessions of an incarnation.
+// Edges holds the sessions of an incarnation. A session is one connection of a device or a client. Silos send each other commands
+// about sessions: a revocation ends those of a principal, and a recheck authorizes those that read a variable again.
 type Edges struct {
 	Config
 	friendStats       friend.Tally
 	revocableRequests revocableRequests
 	suspendedAt       atomic.Pointer[time.Duration] // the membership's clock at the last Suspend
 
-	revocationsPending atomic.Bool // revocations of other regions may have arrived since endForeignTickets has last run
+	revocationsPending atomic.Bool // revocations of other regions may have arrived since applyRemoteRevocations has last run
 	mergingStates      bool        // the ledger is merging the states of another region; only onApply uses this field
 	toRelay            chan []byte // encoded commands
-	early              earlyRevocations
+	earlyRevocations   earlyRevocations
 
 	mu            sync.Mutex
 	host          *gateway.Host // nil until the first session arrives
@@ -105,6 +106,7 @@ func (s *Edges) Host() *gateway.Host {
 		}
 
 		if s.missedCommand || s.Self.Incarnation > 1 { // A silo that was down has missed the commands that were sent meanwhile.
+			// For a while, the authorization hooks then read from all replicas, so that they see any change of permissions.
 			s.host.ReadFresh()
 		}
 	}

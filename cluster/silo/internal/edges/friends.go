@@ -15,7 +15,9 @@ import (
 )
 
 // This file gives package gateway what it needs to serve friends: the key that signs grants, and the list of revoked grants. The
-// revocation list is a record of ledger 0. Silo.Revoke and Silo.Recheck add to it, and devices that are online are notified.
+// revocation list is a record of ledger 0. Silo.Revoke and Silo.Recheck add to it, and devices that are online are notified. A
+// grant is the cluster's signed permission for friends to exchange variables offline. A certificate is its signed statement of
+// which principal's device has a key.
 
 // revocationListRecord is where the ledger keeps the revocation list, a grant.Bulletin. There is none before the first
 // certificate, so a cluster without friends records no revocations.
@@ -64,9 +66,9 @@ func (s *Edges) hasRevocationList() bool {
 	return exists
 }
 
-// lineage returns the restore epoch of a position that this silo has applied, and the end positions of the earlier epochs, newest
-// first. An epoch's After is the last position of the previous epoch. With this list, a device can tell without a silo whether
-// the cluster was rolled back between two states.
+// lineage returns the restore epoch (a period in the history of ledger 0: see package epochs) of a position that this
+// silo has applied, and the end positions of the earlier epochs, newest first. An epoch's After is the last position of the
+// previous epoch. With this list, a device can tell without a silo whether the cluster was rolled back between two states.
 func (s *Edges) lineage(position uint64) (l grant.Lineage) {
 	for _, epoch := range slices.Backward(s.Eras.History().Eras) {
 		if epoch.After < position && len(l) < grant.MaxLineage {
@@ -93,7 +95,7 @@ func (s *Edges) changeRevocationList(ctx context.Context, change func(grant.Bull
 const everySubject grant.Subject = 0
 
 // endGrants adds a revocation to the revocation list. recorded is false if there is no revocation list, because nothing was ever
-// granted. If it is true, the caller sends the command to renew tickets, which notifies the devices.
+// granted. If it is true, the caller sends commandRenewTickets, which notifies the devices.
 func (s *Edges) endGrants(ctx context.Context, subject grant.Subject) (recorded bool, err error) {
 	// This silo's replica may not have the revocation list yet.
 	if s.Friends != nil && !s.hasRevocationList() {
@@ -105,7 +107,7 @@ func (s *Edges) endGrants(ctx context.Context, subject grant.Subject) (recorded 
 		err = s.changeRevocationList(ctx, func(b grant.Bulletin) grant.Bulletin {
 			b = b.Revoke(subject, time.Now().UnixNano())
 			if subject == everySubject {
-				b.Floor = b.Serial
+				b.Floor = b.Serial // revokes everything with a lower serial number
 				b.Revocations = nil
 			}
 
@@ -129,7 +131,7 @@ func (s *Edges) EndGrants(ctx context.Context, variable wire.ID) error {
 		return err
 	}
 
-	// With the empty principal, which has no tickets, the command only sends devices the new revocations. Earlier releases know
-	// this command.
+	// With the empty principal, which has no tickets (credentials for peers) to renew, the command only sends devices the new
+	// revocations. Earlier releases know this command.
 	return s.OrderAll(ctx, commandRenewTickets, wire.ID{})
 }

@@ -36,7 +36,8 @@ func (s *Edges) catchUp(ctx context.Context) error {
 	return s.LedgerLog.WaitApplied(ctx, pos)
 }
 
-// announceGrouped adds a kind to the record, and waits until all live silos have applied that.
+// announceGrouped adds a kind to the record, and waits until all live silos have applied that. OrderAll sends them the command to
+// catch up.
 func (s *Edges) announceGrouped(ctx context.Context, kind string) error {
 	err := s.changeRecord(ctx, groupedRecord, func(kinds []byte) ([]byte, error) { return []byte(device.Kinds(kinds).With(kind)), nil })
 	if err != nil {

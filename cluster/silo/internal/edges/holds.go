@@ -34,12 +34,16 @@ func (s *Edges) newHolds(clients *gateway.Clients) *gateway.Holds {
 			}
 			return s.Builds.Everywhere(kind) // a change of a global variable is not postponed, but denied when it is admitted
 		},
+		// Tombstone waits until this silo's replica has applied pos, and then returns what the ledger still knows about the
+		// forgotten incarnations of the device.
 		Tombstone: func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error) {
 			if err := s.LedgerLog.WaitApplied(ctx, pos); err != nil {
 				return commit.Tombstone{}, err
 			}
 			return s.Ledger.Tombstone(owner, device), s.Ledger.Halted()
 		},
+		// Mark returns a marker of the ledger's history for a device to keep. Judge later checks such markers, to detect that the
+		// cluster was rolled back.
 		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friendsConfig(), Cuts: s.snapshotsConfig(),
 		Committed: func(variable wire.ID, pos uint64) {
 			s.Variables.Committed(variable, pos)
@@ -51,6 +55,7 @@ func (s *Edges) newHolds(clients *gateway.Clients) *gateway.Holds {
 				return nil, err
 			}
 
+			// Keep the history marker from the leader's reply, because this silo's replica may be behind.
 			s.Eras.HearOfEra(reply)
 			return reply.Result, nil
 		},

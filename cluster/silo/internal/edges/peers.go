@@ -23,7 +23,9 @@ import (
 )
 
 // This file serves the peers of a principal. It relays their signaling messages between silos, and stores the secrets from which
-// their tickets are derived: the cluster's key, and a ticket epoch for each principal. All of these are records of ledger 0.
+// their tickets are derived. A ticket is the credential by which the devices of one principal trust each other. The secrets are
+// the cluster's key, and a ticket epoch for each principal: a random value that is replaced to invalidate the tickets. All of
+// these are records of ledger 0.
 
 // PeerPart lets edge nodes of one principal find and trust each other. Until it is called, the silo drops the signals of
 // other silos, as older releases do.

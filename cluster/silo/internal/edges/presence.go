@@ -25,7 +25,7 @@ func (s *Edges) variablePresence(kind string) gateway.Presence {
 		return gateway.Dropped
 	}
 
-	return gateway.Unheard
+	return gateway.Unheard // the variable has yet to be deployed
 }
 
 // wasDeclaredByAll reports whether all silos have declared a variable at the same time. A variable that was deployed to only some

@@ -26,7 +26,8 @@ import (
 )
 
 // This file sends revocations and rechecks to linked regions. Each is an element of the global variable builtin.Revocations, so
-// it arrives after the writes that came before it.
+// it arrives after the writes that came before it. A recheck authorizes the sessions that read a variable again. Tickets and
+// grants are the credentials by which peers and friends trust each other.
 //
 //   - While that variable cannot be written, revocations wait in a record of ledger 0. The leader sends them later.
 //   - Each silo ends its own sessions while it applies the delta, before its variables get any later write. It ends all of its
@@ -60,7 +61,7 @@ type revocation struct {
 	Kind, Key uint64
 	Written   wire.Written      // a Bloom filter that holds the rechecked variable or view
 	Subject   grant.Subject     // of the grants that end
-	Epoch     [sha256.Size]byte // identifies the epochRecord of a principal
+	Epoch     [sha256.Size]byte // identifies the record of the secret from which a principal's tickets are derived
 }
 
 var revocationBytes = binary.Size(revocation{})
@@ -131,6 +132,7 @@ func (s *Edges) TellRegions(ctx context.Context, command byte, subject wire.ID) 
 	// Later writes can overtake a revocation that waits in the record. So storing it only counts as success if the revocation
 	// cannot be sent at all.
 	if err := s.sendUntilDone(ctx, r); err != nil && err != errNotShared {
+		// WithoutFate removes the cause's own statement of the outcome, because this error reports the outcome as unknown.
 		return fmt.Errorf("the other regions may get it only after later writes (%s). Try again: %w", wire.WithoutFate(err.Error()), wire.ErrUnknown)
 	}
 
@@ -141,7 +143,8 @@ func (s *Edges) TellRegions(ctx context.Context, command byte, subject wire.ID) 
 // silo's build lacks the variable.
 var errNotShared = errors.New("revocations cannot be sent yet")
 
-// sendUntilDone repeats send until it succeeds or ctx ends. It returns errNotShared at once.
+// sendUntilDone repeats send until it succeeds or ctx ends. It returns errNotShared at once. Regions.Begin registers the variable
+// as global, and ServesNow reports whether it can be written without waiting for another region.
 func (s *Edges) sendUntilDone(ctx context.Context, r revocation) error {
 	for {
 		err := s.Hosts.Regions.Begin(ctx, builtin.Revocations)
@@ -201,6 +204,7 @@ func (s *Edges) followRegions() bool {
 }
 
 // onApply is called with the deltas of each entry of ledger 0, before the variables get them. The ledger waits meanwhile.
+// Stage.Whole is set while the ledger merges the complete states that another region has sent.
 func (s *Edges) onApply(deltas []variablehost.Delta, snapshot bool) {
 	r := s.Ledger.Region()
 	var arrived []revocation // the zero value ends all sessions
@@ -281,7 +285,7 @@ func (s *Edges) processRevocations(ctx context.Context) error {
 		return sendErr
 	}
 
-	err := s.endForeignTickets(ctx)
+	err := s.applyRemoteRevocations(ctx)
 	if err != nil {
 		s.revocationsPending.Store(true)
 	}
@@ -311,8 +315,8 @@ func (s *Edges) sendUnsent(ctx context.Context) error {
 	return s.changeRecord(ctx, unsentRecord, func(current []byte) ([]byte, error) { return recordOf(without(elementsOf(current), sent)), nil })
 }
 
-// endForeignTickets ends the tickets and grants that other regions have revoked.
-func (s *Edges) endForeignTickets(ctx context.Context) error {
+// applyRemoteRevocations ends the tickets and grants that other regions have revoked.
+func (s *Edges) applyRemoteRevocations(ctx context.Context) error {
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}

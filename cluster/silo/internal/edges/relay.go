@@ -16,7 +16,7 @@ import (
 // A silo that is cut off from the ledger's leader applies no revocations of other regions, but its sessions still get changes
 // from replicas on other silos. So each silo relays the revocations that it applies to all other silos. A silo that is behind
 // executes them early, that is, before its own ledger has applied them. It then allows none of the reads that they affect until
-// its ledger has caught up, because its hooks may not see the write that has removed the permission.
+// its ledger has caught up, because its authorization hooks may not see the write that has removed the permission.
 //
 // The ledger does not wait for the relay, because otherwise one slow silo would delay all transactions. So a change that arrives
 // in the region together with a revocation can still reach such a session first.
@@ -69,7 +69,8 @@ func (s *Edges) relay(pos uint64, revocations []revocation) {
 	}
 }
 
-// executeRelayed executes a commandRelayed.
+// executeRelayed executes a commandRelayed. FSM.Drained is the position up to which this silo has applied ledger 0, including its
+// changes to variables.
 func (s *Edges) executeRelayed(subject wire.ID) error {
 	pos, err := strconv.ParseUint(subject.Kind(), 10, 64)
 	if err != nil || pos <= s.Hosts.Ledgers.FSM.Drained() {
@@ -81,7 +82,7 @@ func (s *Edges) executeRelayed(subject wire.ID) error {
 		revocations = append(revocations, decodeRevocation(element))
 	}
 
-	s.early.add(pos, revocations, s.Hosts.Ledgers.FSM.Drained())
+	s.earlyRevocations.add(pos, revocations, s.Hosts.Ledgers.FSM.Drained())
 	s.executeRevocations(revocations)
 	return nil
 }
@@ -94,7 +95,7 @@ func (s *Edges) afterRelayed(hook func(context.Context, wire.Reading) error) fun
 	}
 
 	return func(ctx context.Context, r wire.Reading) error {
-		if pos := s.early.position(r, s.Hosts.Ledgers.FSM.Drained()); pos != 0 {
+		if pos := s.earlyRevocations.position(r, s.Hosts.Ledgers.FSM.Drained()); pos != 0 {
 			waitCtx, cancel := context.WithTimeout(ctx, ledgerWaitTimeout)
 			defer cancel()
 			if s.LedgerLog.WaitApplied(waitCtx, pos) != nil {

@@ -23,8 +23,8 @@ import (
 // principal is sent as the key of an ID.
 const (
 	OrderEndSessions    byte = iota + 1 // end the sessions of a principal
-	commandRenewTickets                 // make a principal's devices fetch a new ticket, and all devices with friends the new revocations
-	OrderRecheck                        // ask rules and hooks again about the sessions that read a variable
+	commandRenewTickets                 // make a principal's devices fetch new credentials for peers, and all devices with friends the new revocations
+	OrderRecheck                        // authorize the sessions that read a variable again
 	commandCatchUp                      // apply ledger 0 as far as it is committed now
 	commandEndByHash                    // end the sessions of the principal whose gateway.HashOf is the key, in decimal
 	commandRelayed                      // execute the revocations in the key, unless ledger 0 is applied up to the position in the kind
@@ -67,6 +67,7 @@ func (s *Edges) sendCommand(ctx context.Context, m view.Member, b []byte) error 
 			return nil
 		}
 		if !backoff.Sleep(ctx, commandRetryDelay) {
+			// WithoutFate removes the cause's own statement of the outcome, because this error reports the outcome as unknown.
 			return fmt.Errorf("silo %s has not answered (%s). Try again: %w: %w", m.Addr, wire.WithoutFate(err.Error()), ctx.Err(), wire.ErrUnknown)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 )
 
-// The signed URLs of files (addresses, in the exported names of package api) depend on the same records as peer tickets: the
-// cluster's key, and the ticket epoch of each principal. So whatever invalidates a principal's tickets also invalidates its URLs,
-// even in a linked region.
+// The signed URLs of files (addresses, in the exported names of package api) depend on the same records as tickets, the
+// credentials by which peers trust each other: the cluster's key, and the ticket epoch of each principal, a random value that
+// each revocation replaces. So whatever invalidates a principal's tickets also invalidates its URLs, even in a linked region.
 
 // Addresses implements api.Secrets.
 type Addresses struct{ *Edges }
@@ -39,9 +39,9 @@ func (a Addresses) OnRevoke(principal string, end func(isCertain bool)) (stop fu
 	return func() { a.revocableRequests.running.Delete(t) }
 }
 
-// revocableRequests are the running requests of staff, and downloads by signed URL. Revoke ends sessions before it changes the
-// ticket epoch, so a download that begins between these steps has a new session and a valid URL. The command that follows the
-// change of the epoch ends such a download.
+// revocableRequests are the running requests of the dashboard's users, and downloads by signed URL. Revoke ends sessions before
+// it changes the ticket epoch, so a download that begins between these steps has a new session and a valid URL. The command that
+// follows the change of the epoch ends such a download.
 type revocableRequests struct{ running sync.Map }
 
 type revocableRequest struct {

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The dashboard refuses a sign-in of staff that is older than the person's last revocation. It finds that time in the principal's
-// ticket epoch, which every revocation replaces, including a revocation from a linked region. Tickets and earlier releases treat
-// an epoch as opaque bytes.
+// The dashboard refuses a sign-in of the application's staff that is older than the person's last revocation. It finds that time
+// in the principal's ticket epoch: the secret from which the credentials of its peers (tickets) are derived. Every revocation
+// replaces that epoch, including a revocation from a linked region. Tickets and earlier releases treat an epoch as opaque bytes.
 
 // nextEpoch returns random text, a space, and the time in seconds since 1970. That time never decreases.
 func nextEpoch(previous []byte) []byte {

@@ -7,10 +7,11 @@ import (
 	variablehost "github.com/martinelli-go/martinelli/grains/variable/host"
 )
 
-// Commands skip a silo that the others have declared dead, which they do only after its lease has expired. So a silo without a
-// lease may have missed a revocation. It still serves its sessions from what it has, because variables work without a majority.
-// But it must not pass on what the others have written since, and the ledger can deliver that before the silo learns of its
-// removal. The other silos refuse its calls and reads themselves: see view.Holder.WasRemoved.
+// The commands that revoke sessions (revoke.go) skip a silo that the others have declared dead, which they do only after its
+// lease has expired. So a silo without a lease may have missed a revocation. It still serves its sessions from what it has,
+// because variables work without a majority. But it must not pass on what the others have written since, and the ledger can
+// deliver that before the silo learns of its removal. The other silos refuse its calls and reads themselves: see
+// view.Holder.WasRemoved.
 
 const (
 	// maxLeaseWait is how long changes from the ledger wait for a lease. After an election the ledger may resume a moment before
@@ -66,8 +67,8 @@ func (s *Edges) mayHaveMissedCommands() bool {
 	return !s.Membership.Standing().Leased(s.Membership.Now()) && !s.Membership.HasLeft()
 }
 
-// Suspend ends all sessions, requests of staff, and downloads by signed URL. No session begins until the incarnation has a lease
-// again.
+// Suspend ends all sessions, requests of the dashboard's users, and downloads by signed URL. No session begins until the
+// incarnation has a lease again.
 func (s *Edges) Suspend() {
 	now := s.Membership.Now()
 	s.suspendedAt.Store(&now)

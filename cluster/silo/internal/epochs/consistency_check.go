@@ -25,8 +25,8 @@ import (
 // before the silo joins or exchanges variables. A silo that fails the check does not start.
 //
 // The silo tells the other stores on which writes its variables depend (a variablehost.Seen), and gets the same from them. A Seen
-// has the last write of each store that is included, and a history marker of the ledger. Both sides compare the two values, with three
-// tests:
+// has the last write of each store that is included, and a history marker of the ledger: a position, and the id of the epoch
+// (Era) that contains it. Both sides compare the two values, with three tests:
 //
 //  - a.Lacks(id, b): the store id, whose Seen is a, has lost a write of its own that b knows, and has not written since.
 //  - a.Repeats(id, b): likewise, but it has written since.
@@ -128,8 +128,8 @@ func Misfit(dir, peerAddr string, older bool) error {
 // compareRetryDelay is the time between two attempts at the comparison.
 const compareRetryDelay = 100 * time.Millisecond
 
-// Pass compares the variables with the ledger and with the other stores of a log, and then marks them as trusted. Call it once
-// the logs have been replayed.
+// Pass compares the variables with the ledger and with the other stores of a log, and then marks them as trusted, which lets this
+// silo exchange them with others. Call it once the logs have been replayed.
 func (t *Trial) Pass(ctx context.Context, past *Past, stores consensus.Members) error {
 	if t.Variables.IsTrusted() {
 		return nil
@@ -138,6 +138,7 @@ func (t *Trial) Pass(ctx context.Context, past *Past, stores consensus.Members) 
 	own := t.Variables.Seen()
 	for {
 		askCtx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
+		// JudgeMark checks whether the ledger still has that position. WentBack means that it was rolled back to an earlier one.
 		result, err := past.JudgeMark(askCtx, t.Self.Store.Cluster(), history.Mark{Era: own.Era, Position: own.Position})
 		cancel()
 
@@ -153,7 +154,7 @@ func (t *Trial) Pass(ctx context.Context, past *Past, stores consensus.Members) 
 		switch {
 		case err == nil:
 			return t.trust()
-		case lifetime.IsClosed(t.Self.Dismissed()):
+		case lifetime.IsClosed(t.Self.Dismissed()): // the store can never be a member again
 			return t.Self.Dismissal()
 		case !backoff.Sleep(ctx, compareRetryDelay):
 			return fmt.Errorf("comparing the directory with those of the other silos: %w (%w)", err, context.Cause(ctx))

@@ -20,7 +20,9 @@ import (
 )
 
 // This file reads the history from this silo's replica of ledger 0, and creates history markers from it. It also begins an epoch, once
-// for each incarnation that appends to ledger 0 as its leader.
+// for each incarnation that appends to ledger 0 as its leader. An epoch (Era in the API) is a range of the ledger's entries with
+// a unique id, and the history lists the epochs and restores. A history marker (Mark) is an epoch and a position. Readers keep
+// one, so that a later rollback of the cluster can be detected.
 
 // Config is what [Eras] depends on.
 type Config struct {
@@ -111,7 +113,7 @@ func (s *Eras) TellOfEra(entry []byte, reply *link.LeaderReply) {
 
 // firstSequence returns the sequence after which the ids of a new client number begin. It is 0 while the cluster has silos of
 // earlier releases. Their ledgers hang if a client number has a small sequence and then a large one, as it may after a start from
-// copies.
+// copies of the data directories. The id of a transaction consists of a client number, which the ledger assigns, and a sequence.
 func (s *Eras) firstSequence() uint64 {
 	if t := s.Self.Views.Current(); t != nil && versions.HasEarlierRelease(t) { // a leader may not be serving yet
 		return 0

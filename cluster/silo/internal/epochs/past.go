@@ -21,9 +21,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Clients and devices send the history markers of what they have seen. Judge compares markers of the ledger with the history, and
-// markers of variables with the stores that created them. A store that does not answer is waited for only while the cluster is
-// younger than StragglerTime, which is why silos ask each other for the cluster's uptime.
+// Clients and devices send the history markers of what they have seen. A marker (Mark) of the ledger is a position, and the id of
+// the epoch (Era) that contains it. The history lists the ledger's epochs and restores. Judge compares markers of the ledger with
+// the history, and markers of variables with the stores that created them. A store that does not answer is waited for only while
+// the cluster is younger than StragglerTime, which is why silos ask each other for the cluster's uptime.
 
 // PastConfig is what [Past] depends on.
 type PastConfig struct {
@@ -191,7 +192,8 @@ func (s *Past) Serve(ctx context.Context, _ actor.Peer, payload []byte) ([]byte,
 	return (&device.Past{Marks: marks, Verdict: result}).Append(nil), nil
 }
 
-// deviceResults maps each relation to the device.Verdict that devices receive.
+// deviceResults maps each relation to the device.Verdict that devices receive. WentBack means that the cluster was rolled back,
+// and Stranger that the marker is from an unrelated cluster.
 var deviceResults = map[history.Relation]device.Verdict{
 	history.Same: device.Same, history.WentBack: device.WentBack, history.Restored: device.Restored, history.Stranger: device.Stranger,
 }

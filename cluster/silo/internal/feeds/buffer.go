@@ -13,7 +13,9 @@ import (
 )
 
 // The ledger calls Begin and Add under its own lock, as it applies its log. Readers call page. A buffer drops its oldest entries
-// when it is over its size limit, or when they are too old. A reader that has missed entries is told so.
+// when it is over its size limit, or when they are too old. A reader that has missed entries is told so. A cursor (commit.Point)
+// identifies a position in a buffer. A step is what an entry has done for one transaction. It has the stage commit.StageAlone if
+// the transaction involves no other ledger.
 
 // changeBuffer is a buffer of the latest entries of one replica. It implements commit.Trail.
 type changeBuffer struct {
@@ -44,6 +46,7 @@ func (b *changeBuffer) Add(point commit.Point, steps []commit.TrailStep) {
 		}
 
 		for _, w := range source.Writes {
+			// Readers get neither the silos' own records, nor the duplicates of external states that indexes keep in the ledger.
 			if commit.OfApplication(w.Key.State) && !commit.IsCopy(w.Key.State) {
 				step.Writes = append(step.Writes, records.StoredOf(w))
 			}

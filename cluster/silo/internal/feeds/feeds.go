@@ -26,8 +26,8 @@ const (
 	retentionMinutes = 15
 	// notifyEvery is how often the other silos are notified that there is a reader.
 	notifyEvery = time.Second
-	// waitTimeout is how long a request waits for the ledger. It is longer than the ledgers take to finish a prepare whose
-	// transaction was interrupted.
+	// waitTimeout is how long a request waits for the ledger. It is longer than the ledgers take to finish a prepare (one
+	// ledger's part of a two-phase commit) whose transaction was interrupted.
 	waitTimeout = 5 * time.Second
 )
 
@@ -39,7 +39,8 @@ type Config struct {
 	Blocks  *txnhost.Coordinator
 }
 
-// Feeds has the buffers of an incarnation.
+// Feeds serves the change feed, by which administrators follow what the ledgers commit. While there is a reader, it keeps a
+// buffer of the latest entries of each replica.
 type Feeds struct {
 	Config
 
@@ -101,7 +102,7 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 func (s *Feeds) readBuffer(ctx context.Context, r *ledgers.Replica, buffer *changeBuffer, q records.FeedRequest, reply *records.FeedReply) (err error) {
 	reply.Until = q.Until
 	if q.Until == 0 {
-		reply.Until, err = s.catchUp(ctx, r, q.Settled)
+		reply.Until, err = s.catchUp(ctx, r, q.Settled) // Settled asks to wait for the prepares too
 	} else {
 		err = awaitPosition(ctx, r, q.Until)
 	}

@@ -29,7 +29,8 @@ var Version = view.Pair{Name: "files", Value: "1"}
 
 const (
 	sweepEvery = time.Minute
-	// requestTimeout is how long another silo may take to report which object names it uses, and the provider to return its marker.
+	// requestTimeout is how long another silo may take to report which object names it uses, and the provider to return its
+	// marker, the small object that shows that it has this cluster's files.
 	requestTimeout = 5 * time.Second
 )
 
@@ -46,7 +47,8 @@ type Config struct {
 // Files connects the file stores to one incarnation.
 type Files struct {
 	Config
-	// Host is nil if the build has no store.
+	// Host implements uploads and downloads. It is nil if the build has no file store. Package seam has the interfaces between it
+	// and the silo.
 	Host seam.Host
 	// Storage holds the contents of this cluster's files.
 	Storage *Storage
@@ -54,7 +56,7 @@ type Files struct {
 	BackingUp func() bool
 }
 
-// StoreIn returns one of the stores among the kinds, or nil if there is none.
+// StoreIn returns one of the file stores among the kinds, or nil if there is none.
 func StoreIn(kinds map[string]wire.Kind) *seam.Store {
 	for _, k := range kinds {
 		if store := seam.StoreOf(k); store != nil {
@@ -111,8 +113,8 @@ func (s *Files) Start() {
 
 	sweepFailures := s.Health.Chore("files", "the bytes of deleted files cannot be removed", "See whether all silos answer, and may delete at Config.Files")
 
-	// All silos run this loop, and the first silo with a store sweeps. Host.Tidy removes the contents that this silo itself
-	// replaces or deletes. Host.Sweep removes what any silo has left behind.
+	// All silos run this loop, and the first silo with a file store collects the garbage. Host.Tidy removes the contents that
+	// this silo itself replaces or deletes. Host.Sweep removes what any silo has left behind.
 	sweep := func() {
 		var err error
 		if all := s.hostingSilos(); len(all) > 0 && all[0].ID == s.Self.ID {
@@ -126,14 +128,14 @@ func (s *Files) Start() {
 	}
 }
 
-// hostingSilos returns the live silos that have a store.
+// hostingSilos returns the live silos that have a file store.
 func (s *Files) hostingSilos() []view.Member {
 	live := slices.Clone(s.Self.Views.Current().Living())
 	return slices.DeleteFunc(live, func(m view.Member) bool { return versions.Setting(m, Version.Name) == "" })
 }
 
-// inUse is seam.Silo.InUse. It asks all silos with a store which of the object names they still use, so that those contents are not
-// removed.
+// inUse is seam.Silo.InUse. It asks all silos with a file store which of the object names they still use, so that those contents
+// are not removed.
 func (s *Files) inUse(ctx context.Context, names []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -39,7 +39,7 @@ func (s *Files) change(callerCtx context.Context, f func(seam.Values) error) err
 		err := t.commit(changeErr == nil)
 
 		// The reads were current if err is nil. A commit in doubt may have happened, so it is not repeated. After any other error
-		// nothing has changed, and only a conflict (ErrStale) is retried.
+		// nothing has changed, and only a conflict (ErrStale) is retried. WithoutFate removes the cause's own statement of the outcome.
 		switch {
 		case err == nil:
 			return changeErr
@@ -99,7 +99,7 @@ func (t *changeAttempt) commit(write bool) error {
 		return err
 	}
 
-	return t.coordinator.Confirm(t.ctx, reads)
+	return t.coordinator.Confirm(t.ctx, reads) // fails with ErrStale unless the reads are current
 }
 
 // scan is seam.Silo.Scan. It calls visit for each record of a kind, from the leaders if there are several ledgers.

@@ -12,7 +12,7 @@ import (
 
 var errStillInUse = errors.New("a backup, a download or an upload still uses one of its files")
 
-// DeleteOwned deletes all files of some owners in one store. It reads the records of the whole store once. remaining has, for
+// DeleteOwned deletes all files of some owners in one file store. It reads the records of the whole store once. remaining has, for
 // each owner, the reason why some contents remain, including those of files that were deleted or replaced earlier.
 func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) (remaining map[string]error, _ error) {
 	remaining = map[string]error{}
@@ -53,6 +53,7 @@ func (s *Files) DeleteOwned(ctx context.Context, store string, owners []string) 
 		}
 	}
 
+	// Sweep removes the contents that no longer belong to any file.
 	if err := s.Host.Sweep(ctx); err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ func (s *Hosts) CheckDeletion(id wire.ID) error {
 		return fmt.Errorf("variables of %.100s: %w: add the Shared() of its package to Config.Grains", id.Kind(), wire.ErrNoSuchKind)
 	case !k.Family:
 		return fmt.Errorf("%s is a variable without keys, and could never be used again. Remove its elements: %w", id.Kind(), wire.ErrUnsupported)
-	case !s.Blocks.Deletes():
+	case !s.Blocks.Deletes(): // true only if all silos support deletions
 		return fmt.Errorf("a silo has a release that cannot delete variables. Finish the upgrade, or remove that silo: %w", wire.ErrUnsupported)
 	case id.Kind() == record.Name: // a process's record has a longer name than its variable, which may be at the limit
 		return nil
@@ -57,6 +57,7 @@ func (s *Hosts) DeleteVariable(ctx context.Context, id wire.ID) error {
 	}
 
 	if err != nil {
+		// WithoutFate removes the cause's own statement of the outcome, because this error reports the outcome as unknown.
 		return fmt.Errorf("deleting variable %v: %s. Delete it again: %w", id, wire.WithoutFate(err.Error()), wire.ErrUnknown)
 	}
 
@@ -119,8 +120,8 @@ func (s *Hosts) FinishDeletions() {
 	}
 }
 
-// deletedWithRecords returns the deleted variables for which this silo still stores a record of a process with side effects. It
-// returns nil if it cannot determine them.
+// deletedWithRecords returns the deleted variables for which this silo still stores a record of a process with side effects (Acts). It
+// returns nil if it cannot determine them. The process's field Of names the family for whose keys it runs.
 func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 	found := map[wire.ID]bool{}
 	for name, k := range s.Kinds {
@@ -148,7 +149,7 @@ func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 			}
 		}
 
-		// A move keeps its records as variables of the hidden family record.Name, under the name p.Progress.
+		// A move keeps its records as variables of the internal family record.Name, under the name p.Progress.
 		if p.Progress != "" {
 			s.Variables.Names(record.Name, func(id wire.ID) {
 				if progress, key, _ := record.Split(id.Key()); progress == p.Progress {

@@ -49,7 +49,7 @@ func (s *Hosts) pollProviders() {
 			continue
 		}
 
-		provider, target := txnhost.Ends(s.States, name)
+		provider, target := txnhost.Ends(s.States, name) // target is the provider to which the states are moving, or nil
 		if target != nil {
 			provider = target
 		}

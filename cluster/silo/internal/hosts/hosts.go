@@ -87,9 +87,10 @@ type Hosts struct {
 
 	pins              pins
 	stopRemindersOnce sync.Once
-	// graceCtx is cancelled when background work in sealed slots gets no more time. See FinishBy.
-	graceCtx context.Context
-	cutOff   context.CancelFunc
+	// graceCtx is cancelled when background work in sealed slots gets no more time. A slot is sealed when it is moving to another
+	// silo, and starts no new work. See FinishBy.
+	graceCtx         context.Context
+	cancelBackground context.CancelFunc
 	// windDownCtx is cancelled when slots must be sealed even if they still have background work. See FinishBy.
 	windDownCtx  context.Context
 	sealAll      context.CancelFunc
@@ -99,7 +100,7 @@ type Hosts struct {
 // Open starts the engines. They serve nothing until the membership gives the incarnation slots, and are closed with Life.
 func Open(c Config) (*Hosts, error) {
 	s := &Hosts{Config: c, sagas: sagasOf(c.Kinds)}
-	s.graceCtx, s.cutOff = context.WithCancel(s.Life.Context())
+	s.graceCtx, s.cancelBackground = context.WithCancel(s.Life.Context())
 	s.windDownCtx, s.sealAll = context.WithCancel(s.graceCtx)
 	s.Streams.Pin, s.Streams.LostSilo = s.pins.add, s.lostSilo
 	s.openGrains()
@@ -159,6 +160,7 @@ func (s *Hosts) openGrains() {
 	router := &link.Router{
 		Peers: s.Self.Peers.With(link.ServiceCalls), Refresh: s.Self.AwaitView, PeerCalls: s.PeerCalls,
 		Leased: func() bool { return s.Membership.Standing().Leased(s.Membership.Now()) },
+		// Once Barred returns an error, calls fail with it instead of waiting.
 		Barred: func() error { return context.Cause(routing) },
 	}
 

@@ -24,13 +24,14 @@ func (s *Hosts) sendNotification(addr string, n link.Notice) {
 
 // Told is the handler of incoming notifications. It dispatches a notification received from the node at the given address.
 func (s *Hosts) Told(from string, n link.Notice) {
+	// A wound aborts an attempt in favour of an older transaction (wound-wait).
 	if n.Kind == link.NoticeWound {
 		s.Blocks.Wounded(from, n.Attempt)
 		return
 	}
 
 	if n.Kind == link.NoticeAborted {
-		s.Grains.Over(from, n.Attempt)
+		s.Grains.Over(from, n.Attempt) // records that the attempt is aborted
 	}
 
 	s.Grains.Tell(n)

@@ -10,7 +10,8 @@ import (
 
 // Background work can be stored in one slot and run in another: an event belongs to a partition of its stream, and a durable call
 // belongs to the grain that made it. If the storing slot moved during the call, its next holder would repeat the call. So such
-// work pins the storing slot, and a move waits for pins just as it waits for turns.
+// work pins the storing slot, and a move waits for pins just as it waits for turns. A view.Place identifies a slot, a view.Row is
+// its entry in the membership table, and a view.Grant is this silo's ownership of it.
 
 // pin is work that delays the move of its slot.
 type pin struct {
@@ -83,8 +84,8 @@ func awaitPins(ctx context.Context, pinned []*pin) {
 	}
 }
 
-// sealPins calls drained for the slots without pins before it returns. It calls drained for each remaining slot once that slot's
-// pins are released, or when grace ends.
+// sealPins waits for the pins of slots that are moving away. It calls drained for the slots without pins before it returns. It
+// calls drained for each remaining slot once that slot's pins are released, or when grace ends.
 func (s *Hosts) sealPins(grace context.Context, rows []view.Row, drained func([]view.Row)) {
 	pinsBySlot := s.pins.bySlot(s.Membership.Standing().Table())
 	var unpinned []view.Row

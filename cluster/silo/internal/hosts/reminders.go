@@ -22,7 +22,7 @@ import (
 type untrackedCaller struct{ *engine.Engine }
 
 func (r untrackedCaller) Call(ctx context.Context, target wire.ID, c wire.Invocation) error {
-	actor.DeepStack() // each attempt runs on a new goroutine
+	actor.DeepStack() // grows the stack in advance, because each attempt runs on a new goroutine
 	return r.Route(ctx, target, c, wire.BlockID{}, false)
 }
 
@@ -33,6 +33,7 @@ func (s *Hosts) grantOf(id wire.ID) (view.Grant, bool) {
 
 // startReminders begins to deliver ticks and durable calls.
 func (s *Hosts) startReminders() {
+	// Letters is the store of dead letters: Keep adds one, and TakeBack removes it.
 	s.Reminders = reminder.Start(reminder.Config{
 		Ledger: s.Ledgers.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Logger: s.Self.Log, Caller: wire.NewCaller(untrackedCaller{&s.Engine}),
 		Holds: s.grantOf, Moving: s.isMoving, Active: s.Grains.IsActive, Applied: s.Ledgers.LedgerLog.WaitApplied, GiveUp: s.Letters.Keep,
@@ -91,11 +92,12 @@ func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bo
 const (
 	// shortCheckpointTimeout is how long a moving slot waits for a ledger that probably has no majority.
 	shortCheckpointTimeout = 20 * time.Millisecond
-	// checkpointTimeoutAfterCutOff is how much longer a moving slot waits for the ledger once the silo has to leave the cluster.
-	checkpointTimeoutAfterCutOff = time.Second
+	// checkpointTimeoutAfterGrace is how much longer a moving slot waits for the ledger once the silo has to leave the cluster.
+	checkpointTimeoutAfterGrace = time.Second
 )
 
-// checkpointer records which reminders of drained slots were delivered, before another silo takes over the slots.
+// checkpointer records which reminders of drained slots (moving slots whose work has ended) were delivered, before another silo
+// takes over the slots.
 type checkpointer struct {
 	reminders *reminder.Service
 	graceCtx  context.Context
@@ -115,6 +117,7 @@ func newCheckpointer(graceCtx context.Context, reminders *reminder.Service) *che
 func (s *checkpointer) checkpoint(table *view.Table, rows []view.Row) {
 	slots := map[string][]int{}
 	for _, r := range rows {
+		// A pool is the table of slots that the kinds with the same hosting silos share.
 		for _, kind := range table.Kinds(r.Pool) {
 			slots[kind] = append(slots[kind], r.Slot)
 		}
@@ -129,12 +132,13 @@ func (s *checkpointer) checkpoint(table *view.Table, rows []view.Row) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	stop := context.AfterFunc(s.graceCtx, func() {
-		backoff.Sleep(ctx, checkpointTimeoutAfterCutOff)
+		backoff.Sleep(ctx, checkpointTimeoutAfterGrace)
 		cancel()
 	})
 	defer stop()
 
 	for kind, kindSlots := range slots {
+		// Settle writes the progress of the slots, and removes the finished work of their grains.
 		s.reminders.Settle(ctx, kind, kindSlots)
 	}
 

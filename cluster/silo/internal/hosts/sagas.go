@@ -57,7 +57,7 @@ func (s sagaViews) Follow(ctx context.Context, node string) (wire.Followed, erro
 		listQuery := commit.ListQuery{Kind: txn.SagaPrefix + runs.SagaName(), State: records.RunState, Order: order, Key: id, Size: q.Size}
 		page, total, err := s.Leaders.List(ctx, listQuery, wanted)
 		for _, run := range page.States {
-			each(run.Key, run.Brief)
+			each(run.Key, run.Brief) // Brief is the run's summary
 		}
 
 		return total, page.More, err

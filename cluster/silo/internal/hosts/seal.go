@@ -50,8 +50,8 @@ func drainedBy(n int, drained func([]view.Row)) func([]view.Row) {
 	}
 }
 
-// busyChecks is how many times Rest looks for a moment without actions and pinned calls. busyCheckInterval is the delay between
-// two checks.
+// busyChecks is how many times Rest looks for a moment without actions (running triggers or invariants) and pinned calls
+// (background calls that are stored in the slot, but may run elsewhere). busyCheckInterval is the delay between two checks.
 const busyChecks, busyCheckInterval = 20, 5 * time.Millisecond
 
 // Rest pauses the given slots until end is called, and returns the slots that stay busy. It extends the grain host's Rest: a slot
@@ -79,8 +79,8 @@ func (s *Hosts) Rest(ctx context.Context, slots []view.Place) (busy []view.Place
 // leaveReserve is the part of its shutdown time that a silo needs to leave the cluster, after its slots are drained.
 const leaveReserve = 3 * time.Second
 
-// sealLeadTime is how long before the end of the grace period a silo with a deadline seals all its slots. The calls that the
-// slots have accepted until then also need time to finish.
+// sealLeadTime is how long before the end of the grace period (the time that background work gets to finish) a silo with a
+// deadline seals all its slots. The calls that the slots have accepted until then also need time to finish.
 const sealLeadTime = 2 * time.Second
 
 // FinishBy arranges for sealing to cancel any background work that would keep the silo from leaving the cluster by the deadline.
@@ -89,10 +89,10 @@ func (s *Hosts) FinishBy(deadline time.Time) {
 	grace := remaining - min(leaveReserve, remaining/2)
 
 	sealTimer := time.AfterFunc(grace-sealLeadTime, s.sealAll)
-	cutOffTimer := time.AfterFunc(grace, s.cutOff)
+	cancelTimer := time.AfterFunc(grace, s.cancelBackground)
 	context.AfterFunc(s.graceCtx, func() {
 		sealTimer.Stop()
-		cutOffTimer.Stop()
+		cancelTimer.Stop()
 	})
 }
 

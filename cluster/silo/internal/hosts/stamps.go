@@ -53,7 +53,7 @@ type heartbeatWriter struct {
 func (s *Hosts) PollStores() {
 	var watched []states.Pinger
 	for _, kind := range slices.Sorted(maps.Keys(s.Kinds)) {
-		provider, target := txnhost.Ends(s.States, kind)
+		provider, target := txnhost.Ends(s.States, kind) // target is the provider to which the states are moving, or nil
 		if target != nil {
 			provider = target
 		}
@@ -72,6 +72,7 @@ func (s *Hosts) PollStores() {
 
 		p := &heartbeatWriter{ledgerRecords: streams.Notes{Blocks: s.Blocks}, store: store, id: wire.NewID("martinelli.stamps", kind)}
 		p.onRollback = func(ctx context.Context) error {
+			// Distrust has the ledger's copies of indexed states compared with the store again.
 			return s.indexed.Distrust(ctx, func(other string) bool { return other == kind || s.mayContain(store, other) })
 		}
 
@@ -133,7 +134,7 @@ func (p *heartbeatWriter) renew(ctx context.Context, onlyFirst bool) error {
 		return err
 	}
 
-	owner, field := states.Owner{Grain: p.id, Token: 1}, states.Field{Number: 1, Name: "stamp"} // all silos share this owner
+	owner, field := states.Owner{Grain: p.id, Token: 1}, states.Field{Number: 1, Name: "stamp"} // all silos share this fencing token
 	found, err := p.store.Load(ctx, owner, []states.Field{field})
 	if err != nil || len(found) != 1 || onlyFirst && found[0].Value != nil {
 		return err

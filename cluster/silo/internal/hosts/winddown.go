@@ -11,8 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file waits for the background work in slots that are about to move, before they are sealed. Their grains keep serving
-// calls in the meantime. Nothing is cancelled here: the grace period begins here, and Seal ends the work that outlasts it.
+// This file waits for the background work in slots that are about to move, before they are sealed, that is, closed to new work.
+// Their grains keep serving calls in the meantime. Nothing is cancelled here: the grace period begins here, and Seal ends the
+// work that outlasts it. A view.Place identifies a slot, and a view.Row is its entry in the membership table.
 
 // WindDown checks again after minCheckDelay, and then with exponential backoff up to maxCheckDelay.
 const (
@@ -20,8 +21,9 @@ const (
 	maxCheckDelay = 100 * time.Millisecond
 )
 
-// WindDown calls done for the slots in which no background work is left, or whose grace period is over. The first call of done
-// does not wait for any work, and may have no slots. The membership's Driver calls WindDown.
+// WindDown stops new background work in some slots. It calls done for the slots in which no background work is left, or whose
+// grace period is over. The first call of done does not wait for any work, and may have no slots. The membership's Driver calls
+// WindDown.
 func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 	s.Life.Go(func() {
 		deadline := time.Now().Add(s.Grains.FinishWithin)
@@ -38,7 +40,7 @@ func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 		remaining := rows
 		for delay := minCheckDelay; len(remaining)+len(closing) > 0 && s.Life.Err() == nil; delay = backoff.Next(delay, maxCheckDelay) {
 			working := busyGrains()
-			runsActions := s.Flows.Acting()
+			runsActions := s.Flows.Acting() // the slots in which a trigger or an invariant is running
 
 			var ready, busy []view.Row
 			for _, row := range remaining {
@@ -150,7 +152,8 @@ func (g *gracePeriods) take(rows []view.Row, defaultEnd time.Time) map[time.Time
 	return groups
 }
 
-// isMoving reports whether the slot of a grain is winding down or is sealed on this silo.
+// isMoving reports whether the slot of a grain is winding down or is sealed on this silo. BeginBackground only checks that, and
+// begins nothing.
 func (s *Hosts) isMoving(id wire.ID) bool {
 	return s.Membership.Standing().BeginBackground(view.Grant{Kind: id.Kind(), Slot: s.Grains.Slot(id)}) != nil
 }

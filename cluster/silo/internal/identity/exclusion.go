@@ -28,7 +28,7 @@ func (s *Self) Dismiss() { s.excludeOnce.Do(func() { close(s.excluded) }) }
 // watchCopy ends the incarnation if this directory turns out to be an older or second copy.
 func (s *Self) watchCopy() {
 	select {
-	case <-s.Store.Outdated():
+	case <-s.Store.Outdated(): // another silo has refused this directory as such a copy
 		s.Dismiss()
 	case <-s.life.Done():
 	}

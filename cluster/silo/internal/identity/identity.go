@@ -59,7 +59,7 @@ func (i identity) Meet(other actor.Introduction) (refusal []byte, err error) {
 	return refusal, err
 }
 
-// Refused implements actor.Identity.
+// Refused implements actor.Identity. Store.Outdate returns an error if the refusal proves that this directory is an old copy.
 func (i identity) Refused(refusal []byte) error {
 	var known consensus.Run
 	if err := json.Unmarshal(refusal, &known); err != nil {

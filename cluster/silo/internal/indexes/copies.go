@@ -36,7 +36,7 @@ type CopiesConfig struct {
 // a copy in the ledger, so that indexes read only ledgers. A copy contains the whole value, because different builds compute
 // different rows from it.
 //
-// A copy equals the provider's value unless it is marked as dirty.
+// A copy equals the provider's value unless it is marked as dirty (InDoubt).
 type Copies struct {
 	CopiesConfig
 	fields       map[field]*copiedField

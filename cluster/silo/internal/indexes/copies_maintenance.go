@@ -14,8 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains the background work for copies. Each silo handles the grains of its own slots. It repairs the copies that
-// are dirty, and deletes the copies of fields that its build no longer indexes.
+// This file contains the background work for copies: the duplicates in the ledger of indexed states that an external provider
+// stores. A copy is dirty (InDoubt) if it may differ from the provider's value. Each silo handles the grains of its own slots. It
+// repairs the copies that are dirty, and deletes the copies of fields that its build no longer indexes.
 
 const (
 	// sweepInterval is how often a silo looks for copies that it no longer keeps up to date.
@@ -56,7 +57,8 @@ func (c *Copies) repair(f *copiedField) error {
 }
 
 // sweep deletes the copies of the fields that this incarnation saves without copies, because the copies would outlive their
-// values. It registers first, which begins a new generation. So no index reads these copies while this incarnation is a member.
+// values. It registers first (copies_registry.go), which marks the copies of those fields as incomplete. So no index reads these
+// copies while this incarnation is a member.
 func (c *Copies) sweep() (failures error) {
 	for _, e := range c.readRegistry() {
 		if !c.savesWithoutCopy(e.field) {

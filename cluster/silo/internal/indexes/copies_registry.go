@@ -16,9 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file determines when the copies of a field are complete. A silo with another build, or with another Config.States, saves
-// without making copies, and so makes the copies stale. The registry, a JSON record in ledger 0, guards against that. For each
-// field it contains a generation number (Round), and the incarnations that make copies.
+// This file determines when the copies of a field are complete. A copy is the duplicate in the ledger of an indexed state that an
+// external provider stores. A silo with another build, or with another Config.States, saves without making copies, and so makes
+// the copies stale. The registry, a JSON record in ledger 0, guards against that. For each field it contains a generation number
+// (Round), and the incarnations that make copies.
 //
 //  1. Before its first load or save, each incarnation registers. It adds itself to the fields that it copies. It begins a new
 //     generation for each field in the registry that it hosts without copies (savesWithoutCopy).
@@ -174,7 +175,7 @@ func (c *Copies) backfillGeneration(ctx context.Context, f field) (generation ui
 	if c.isComplete(e) {
 		return e.Round, nil, nil
 	}
-	if !c.Providers.Blocks.Deletes() {
+	if !c.Providers.Blocks.Deletes() { // false while any silo runs an earlier release
 		return 0, []string{"those of earlier releases"}, nil
 	}
 	if err := c.Leaders.CatchUpWithMembers(ctx); err != nil { // after reading the registry: a silo that joins later begins another generation

@@ -14,7 +14,8 @@ import (
 )
 
 // This file feeds the indexes that the dataflow runs in memory. It wraps the index source of package ledgers. For a field that is
-// stored in an external provider, it reads the copies instead, unwraps their values, and fails while the copies are incomplete.
+// stored in an external provider, it reads the ledger's copies of the states instead, unwraps their values, and fails while the
+// copies are incomplete.
 
 var errCopiesIncomplete = errors.New("the index does not have all states of their provider yet: see siloctl migrations")
 

@@ -30,7 +30,7 @@ const (
 	slowThreshold = 10 * time.Second
 )
 
-// indexer computes the rows of one stored view at one replica.
+// indexer computes the rows of one stored view (a flow.StoreBy, which is kept sorted on disk) at one replica of a ledger.
 type indexer struct {
 	*storedView
 	ledger *commit.Ledger

@@ -16,8 +16,10 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file gives each replica on this silo one indexer per stored view. Replicas come and go, so Pages reconciles its indexers
-// with them every second, and on every request. It also drops the rows that other builds have computed.
+// This file gives each replica on this silo one indexer per stored view. A stored view is a flow.StoreBy: a sorted view that is
+// kept on disk, as rows in the ledger's database. Its indexer is the goroutine that computes those rows. Replicas come and go, so
+// Pages reconciles its indexers with them every second, and on every request. It also drops the rows that other builds have
+// computed.
 
 // Config is what [Pages] depends on.
 type Config struct {

@@ -20,9 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file answers a query of a stored view. Answer asks one replica of each ledger for its part of the page, and merges the
-// parts. For each ledger it first gets the leader's position. A replica answers (Serve) when its indexer has reached that
-// position, so the page shows everything that was committed before the query.
+// This file answers a query of a stored view: a flow.StoreBy, whose sorted entries an indexer keeps as rows in each replica's
+// database. Answer asks one replica of each ledger for its part of the page, and merges the parts. For each ledger it first gets
+// the leader's position. A replica answers (Serve) when its indexer has reached that position, so the page shows everything that
+// was committed before the query.
 
 // pageRequest is a request of link.ServicePages.
 type pageRequest struct {
@@ -89,7 +90,8 @@ func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, maxBytes
 		return fmt.Errorf("%w: %w", flowhost.ErrStart, err)
 	}
 
-	// Copies are valid only if their current generation is finished.
+	// States at an external provider are indexed through copies in the ledger. Those are valid only once the backfill has
+	// finished their current generation: see copies_registry.go.
 	if commit.IsCopy(o.index.State) { // this silo may not know of a new generation yet
 		if err := cmp.Or(p.Copies.Providers.CatchUp(ctx), p.Copies.CheckView(name)); err != nil {
 			o.readFailure.NoteFor(err, slowThreshold)

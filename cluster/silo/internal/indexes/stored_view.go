@@ -16,8 +16,8 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file defines the rows of a stored view, and computes the row of one grain from its state (rowOf). indexer.go writes the
-// rows, and query.go reads them.
+// This file defines the rows of a stored view (a sorted view that is kept in a ledger's database), and computes the row of one
+// grain from its state (rowOf). indexer.go writes the rows, and query.go reads them.
 
 // Each constant that ends in Row is the first byte of a row's key. Its comment shows the rest of the key and, after the colon,
 // the value. Groups and grain keys are prefixed with their lengths. Increment layoutVersion whenever the format of any row changes.
@@ -94,7 +94,7 @@ func (o *storedView) rowOf(grain string, w commit.Write) (key, value string) {
 	var sortKey, entry []byte
 	row, err := o.index.Row(grain, state)
 	if err == nil {
-		sortKey, entry, err = o.Place(row)
+		sortKey, entry, err = o.Place(row) // entry is nil if a filter drops the row
 	}
 
 	switch {

@@ -11,7 +11,8 @@ import (
 
 // A store snapshot shows the states as of one moment, while the ledger keeps changing. It consists of a snapshot of pebble, and the
 // changes that pebble did not have yet. The newest generation is still mutable, so the store snapshot holds a copy-on-write clone
-// of its changed keys, and receives each entry that the generation replaces. scan.go merges these sources.
+// of its changed keys, and receives each entry that the generation replaces. scan.go merges these sources. A generation is one
+// map of the store's cache, and sealing it makes it immutable.
 
 // storeSnapshot implements commit.Captured. The ledger is locked while a store snapshot is created, so creating one copies nothing.
 type storeSnapshot struct {

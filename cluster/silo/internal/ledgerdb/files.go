@@ -18,7 +18,8 @@ import (
 )
 
 // This file contains a store's pebble operations: opening it, writing a sealed generation, and taking checkpoints. Only the
-// goroutine of writeSealed calls write. Nothing here has to be synced, because the database is only a working copy.
+// goroutine of writeSealed calls write. Nothing here has to be synced, because the database is only a working copy. A store is
+// the database of one ledger. A generation is one map of its cache, and is sealed once it accepts no more changes.
 
 // sstableFormat is part of the stored format, and silos send each other sstables. A newer one requires a new view.Format.
 const sstableFormat = pebble.FormatValueSeparation
@@ -129,7 +130,7 @@ func (s *store) awaitCompaction(db *pebble.DB) {
 	}
 }
 
-// diskReserve is how many bytes of the disk a scratch store leaves free for the logs.
+// diskReserve is how many bytes of the disk a scratch (temporary) store leaves free for the logs.
 const diskReserve = 512 << 20
 
 // changesByTable returns the changes of a sealed generation in the order of their keys in pebble: first the key prefix

@@ -13,8 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A deleted state stays in pebble's files until they are compacted. For an erasure, this file has those files rewritten.
-// pebblefs.Purge does the work. It takes three lists of key ranges, named Gone, Mixed and Replaced:
+// A deleted state stays in pebble's files until they are compacted. For an erasure (siloctl erase), this file has those files
+// rewritten. pebblefs.Purge does the work. It takes three lists of key ranges, named Gone, Mixed and Replaced:
 //   - In Gone, all keys were deleted. These are the reminders and states of the erased grains.
 //   - In Mixed, some keys are still live.
 //   - In Replaced, a deletion has overwritten a value, which leaves no tombstone to find. These are the rows with the keys of
@@ -61,7 +61,7 @@ func (s *store) purge(ctx context.Context, partlyDeleted, deleted []pebble.KeyRa
 		return nil
 	}
 
-	// A scratch store may contain the erased states, and is removed only when its user has finished.
+	// A scratch (temporary) store may contain the erased states, and is removed only when its user has finished.
 	if s.scratch {
 		return pebblefs.ErrInUse
 	}
@@ -95,7 +95,7 @@ func (s *store) hasRows(prefix string) (found bool) {
 	return found
 }
 
-// writeAll returns once all earlier changes have been written to pebble.
+// writeAll returns once all earlier changes have been written to pebble. seal schedules the newest map of the cache to be written.
 func (s *store) writeAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

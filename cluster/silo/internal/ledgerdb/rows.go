@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file implements commit.Rows: sorted key-value pairs that are stored next to the states. A generation contains only the
-// rows that were changed in it, in a B-tree. A read checks the generations, newest first, and then pebble. Rows that are only
-// read are not cached.
+// This file implements commit.Rows: sorted key-value pairs that are stored next to the states. A generation, which is one map of
+// the store's cache, contains only the rows that were changed in it, in a B-tree. A read checks the generations, newest first,
+// and then pebble. Rows that are only read are not cached.
 
 type row struct {
 	key, value string
@@ -28,8 +28,8 @@ func newRowTree() *rowTree { return btreemap.New[string, row](16, strings.Compar
 // cost estimates the bytes that a row occupies in a tree whose nodes are half full.
 func (r row) cost() int64 { return int64(128 + len(r.key) + len(r.value)) }
 
-// maxLogBytes is how much of the region log stays in memory, unless pebble is busy. The log grows for as long as another region
-// is unreachable, and only its end is read in the meantime.
+// maxLogBytes is how much of the region log (the writes that other regions may still lack) stays in memory, unless pebble is
+// busy. The log grows for as long as another region is unreachable, and only its end is read in the meantime.
 const maxLogBytes = 1 << 20
 
 // addRowBytes adds the size of a row to the generation's byte counts. bytes may be negative.

@@ -8,8 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file scans a store snapshot in the order of the keys. It merges the unwritten generations, newest first, with a snapshot of
-// pebble. The first source that has a key wins, so a newer change or a removal hides an older value.
+// This file scans a store snapshot in the order of the keys. It merges the unwritten generations (the maps of the cache whose
+// changes pebble may lack), newest first, with a snapshot of pebble. The first source that has a key wins, so a newer change or a
+// removal hides an older value.
 
 type change struct {
 	key commit.StateKey

@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// store implements commit.Store. Its cache consists of a few generations, and everything that is read or written goes into the
-// newest. When the newest is full, it is sealed, a goroutine writes its changes, and the oldest is dropped. A store that never
-// fills a generation creates no file.
+// store is the database of one ledger, and implements commit.Store. Its cache consists of a few maps, called generations, and
+// everything that is read or written goes into the newest. When the newest is full, it is sealed (made immutable), a goroutine
+// writes its changes to pebble, and the oldest is dropped. A store that never fills a generation creates no file.
 type store struct {
 	stores      *Stores
 	fs          disk.FS
@@ -49,11 +49,11 @@ const generations = 3
 type generation struct {
 	entries    map[commit.StateKey]entry
 	dirty      *keyTree // the keys of the dirty entries
-	rows       *rowTree
+	rows       *rowTree // the changed rows: sorted key-value pairs that the ledger keeps next to its states
 	bytes      int64
 	checkpoint *checkpoint // taken after this generation is written, and before any later one; may be nil
 
-	rowBytes, logBytes int64 // the parts of bytes that all rows use, and that the region log uses
+	rowBytes, logBytes int64 // the parts of bytes that all rows use, and that the log of writes for other regions uses
 	onlyRows           bool  // it was split off the newest, and leaves the cache when it is written
 
 	storeSnapshots []*storeSnapshot // those taken while this generation was the newest; the list can shrink even after sealing

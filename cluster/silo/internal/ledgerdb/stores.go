@@ -18,8 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Stores creates the store of each ledger, divides the cache among the stores, and closes them when the incarnation ends. If it
-// finds damage, it leaves a marker file for the next start, which then checks all of pebble's files (sstables).
+// Stores creates the store (the database) of each ledger, divides the cache among the stores, and closes them when the
+// incarnation ends. If it finds damage, it leaves a marker file for the next start, which then checks all of pebble's files
+// (sstables).
 
 // Config is what [Stores] depends on.
 type Config struct {
@@ -36,7 +37,7 @@ type Config struct {
 type Stores struct {
 	Config
 	dirCounter      atomic.Uint64 // generates directory names
-	generationBytes atomic.Int64  // the size limit of one generation of one store
+	generationBytes atomic.Int64  // the size limit of one generation (one map of a store's cache)
 	damageOnce      sync.Once
 
 	mu     sync.Mutex

@@ -22,7 +22,9 @@ import (
 
 // The Raft group of a ledger calls these methods, one at a time. Apply passes an entry to the commit.Ledger. Then it drains the
 // ledger: it delivers the resulting deltas to this silo's replicas of the variables. If the build cannot apply an entry, the FSM
-// halts: it ignores all later entries, fails its replica of the log, and stops the silo.
+// halts: it ignores all later entries, fails its replica of the log, and stops the silo. The outbox of ledger 0 holds the deltas
+// until each silo has confirmed that it has stored them. A view marker (commit.MarkView) is an entry with the number of a
+// membership table, which determines the silos that store later deltas.
 
 // FSM is the state machine of one ledger's Raft group. It implements consensus.FSM, consensus.Halter and consensus.Checkpointer.
 type FSM struct {
@@ -50,7 +52,7 @@ type FSM struct {
 
 	watcher atomic.Pointer[func(deltas []variablehost.Delta, snapshot bool)]
 
-	prepares atomic.Int64  // for reports, which must not wait for a ledger whose disk has stalled
+	prepares atomic.Int64  // the number of undecided two-phase commits; for reports, which must not wait for a ledger whose disk has stalled
 	drained  atomic.Uint64 // the local replicas of variables have all deltas up to this position
 }
 
@@ -114,7 +116,7 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	}
 
 	f.drain(false)
-	if commit.Form(entry) >= commit.MarkFormat {
+	if commit.Form(entry) >= commit.MarkFormat { // Form returns the entry's format
 		f.forwardViewMarker()
 	}
 
@@ -259,7 +261,8 @@ func (f *FSM) deliver(apply func(uint64, []variablehost.Delta) error, pos uint64
 		return nil
 	}
 
-	// The variables record the entry that they depend on, before they receive its changes.
+	// The variables record the entry that they depend on, with its epoch (Era) in the ledger's history, before they receive its
+	// changes.
 	if f.epochs != nil {
 		f.variables.SeeEntry(f.epochs.History().Mark(pos).Era, pos)
 	}

@@ -23,10 +23,11 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// The Keeper runs one goroutine (hostLedger) for each ledger from 1 up. The goroutine waits for an open request from the ledger's
-// leader, opens the replica, runs it until the leader removes it, and closes it again. keeper_reconfigure.go contains the
-// leader's side. The files of a closed replica stay on disk, and the store may be added again. So the request carries a version
-// of the member list that includes this store, and the replica ignores removals before that version.
+// The Keeper runs one goroutine (hostLedger) for each ledger from 1 up. The goroutine waits for a request to open the replica (an
+// open request, link.ServiceRecall) from the ledger's leader, opens the replica, runs it until the leader removes it, and closes
+// it again. keeper_reconfigure.go contains the leader's side. The files of a closed replica stay on disk, and the store may be
+// added again. So the request carries a version of the member list that includes this store, and the replica ignores removals
+// before that version.
 //
 // The Keeper also runs Blocks.Tend, the recovery loop, for each ledger. On a leader, it finishes the cross-ledger transactions
 // whose two-phase commit was driven by a silo that has died.
@@ -40,8 +41,8 @@ type KeeperConfig struct {
 	Ledgers    *Set
 	Variables  *variablehost.Host
 	Blocks     *txnhost.Coordinator
-	// HandedOver reports whether a member is dead, and has handed its variables over after ledger 0 logged a view marker whose
-	// membership table shows it as leaving.
+	// HandedOver reports whether a member is dead, and has handed its variables over after ledger 0 logged a view marker
+	// (commit.MarkView) whose membership table shows it as leaving.
 	HandedOver func(view.Member) bool
 }
 
@@ -103,6 +104,8 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 		select {
 		case version := <-holder.openRequests:
 			faults.Pause("ledgers/replica-recalled")
+			// KeptPart returns the store's identity in this ledger's Raft group, and Recall prepares it to be opened as a
+			// replica.
 			raftIdentity, err := s.Self.Store.KeptPart(PartOf(number))
 			if err == nil {
 				err = raftIdentity.Recall(consensus.PartOf(s.Ledgers.Cluster, PartOf(number)), version)
@@ -145,9 +148,9 @@ func (s *Keeper) runReplica(ctx context.Context, r *Replica) {
 const orphanCheckInterval = 3 * time.Second
 
 // awaitOrphaned reports whether the leader has removed a replica before the replica applied its own addition. Such a replica may
-// know no members, so nobody tells it of its removal. It counts as orphaned if the placement does not include this silo, and it
-// knows no leader although the ledger answers. A false positive does no harm while the ledger has a leader, because the leader
-// sends open requests to its silent members.
+// know no members, so nobody tells it of its removal. It counts as orphaned if the placement (the silos that should have the
+// ledger) does not include this silo, and it knows no leader although the ledger answers. A false positive does no harm while the
+// ledger has a leader, because the leader sends open requests to its silent members.
 func (s *Keeper) awaitOrphaned(ctx context.Context, r *Replica) bool {
 	for backoff.Sleep(ctx, orphanCheckInterval) {
 		if members, _ := r.Group.Members(); members.Self != consensus.Waiting {

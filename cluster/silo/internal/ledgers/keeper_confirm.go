@@ -23,6 +23,7 @@ func (s *Keeper) ConfirmLogged() {
 	tick := time.NewTicker(tuning.Get().ConfirmTime)
 	defer tick.Stop()
 
+	// Chore registers a health warning, which is shown while failing.Note keeps recording errors.
 	failing := s.Health.Chore("ledger", "the silo cannot confirm what it has stored, so the ledger keeps all changes of variables and grows",
 		"See whether the ledger has a leader, and whether this silo's disk works")
 	var confirmed uint64
@@ -75,8 +76,8 @@ func (s *Keeper) releaseDeparted(pos uint64) {
 		return
 	}
 
-	// A membership table that is older than the ledger's view marker may not show that a store has returned, and that changes were
-	// assigned to it to store.
+	// A membership table that is older than the ledger's view marker (the number of the table that determines which silos store
+	// changes) may not show that a store has returned, and that changes were assigned to it to store.
 	viewMarker := ledger.MarkedView()
 	table := s.Self.Views.Current()
 	if viewMarker == 0 || table.Number < viewMarker {
@@ -97,9 +98,9 @@ func (s *Keeper) releaseDeparted(pos uint64) {
 }
 
 // hasDeparted reports whether a store of ledger 0 needs none of the changes so far. Such a store has handed over the changes that
-// were assigned to it, and no longer stores variables, so it fetches them from other silos if it returns. A returning store
-// applies the ledger before it joins, and must miss no change from then on. So it no longer counts as departed once it answers
-// the leader.
+// were assigned to it, and no longer stores variables (Member.Keeps), so it fetches them from other silos if it returns. A
+// returning store applies the ledger before it joins, and must miss no change from then on. So it no longer counts as departed
+// once it answers the leader.
 func (s *Keeper) hasDeparted(m view.Member) bool {
 	if m.Alive() || m.Keeps() || !s.HandedOver(m) {
 		return false

@@ -25,6 +25,8 @@ func (s *Keeper) ForgetClients(ctx context.Context) {
 		}
 
 		pos := s.Ledgers.Ledger.Pos()
+		// Eras.Begin must precede each entry that is appended to ledger 0. Surplus returns the commands that forget idle clients,
+		// and Excess those for the principals that exceed their limit.
 		if previousPos > 0 && s.Ledgers.LedgerLog.IsLeader() && s.Ledgers.Eras.Begin(ctx, s.Ledgers.LedgerLog) == nil {
 			commands := append(s.Ledgers.Ledger.Surplus(previousPos, commit.KeptQuiet, commit.KeptForQuiet),
 				s.Ledgers.Ledger.Excess(s.Ledgers.Ledger, commit.KeptForOwner)...)

@@ -16,12 +16,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// In this file, the leader of each ledger from 1 up moves the ledger's replicas and its leadership to match the placement.
-// manageReplicas runs for each open replica. It asks a view.Roster, which describes the current and the wanted replicas, for one
-// change at a time. A replica is replaced in four changes: the new replica is added as a non-voter, and promoted once it has
-// caught up. The old replica is then demoted, and removed. So the responsive voters remain a majority. The leader waits until the
-// placement is stable. If a whole zone is down, it waits for membership.ZoneTime, so that a short outage does not cause ledgers
-// to be copied. HandOver is the counterpart on a leaving silo, which waits to be replaced.
+// In this file, the leader of each ledger from 1 up moves the ledger's replicas and its leadership to match the placement: the
+// silos that should have the ledger. manageReplicas runs for each open replica. It asks a view.Roster, which describes the
+// current and the wanted replicas, for one change at a time. A replica is replaced in four changes: the new replica is added as a
+// non-voter, and promoted once it has caught up. The old replica is then demoted, and removed. So the responsive voters remain a
+// majority. The leader waits until the placement is stable. If a whole zone is down, it waits for membership.ZoneTime, so that a
+// short outage does not cause ledgers to be copied. HandOver is the counterpart on a leaving silo, which waits to be replaced.
 
 // stabilizationDelay is how long a leader waits after the placement has changed. Silos often come and go together.
 const stabilizationDelay = 400 * time.Millisecond
@@ -115,8 +115,8 @@ func (s *Keeper) hasCurrentMembership() bool {
 	}
 }
 
-// sendOpenRequests sends an open request to each live member that has not answered recently. A member that was just added is
-// silent until its silo opens the replica, and only that request makes the silo do that.
+// sendOpenRequests sends a request to open the replica to each live member that has not answered recently. A member that was just
+// added is silent until its silo opens the replica, and only that request makes the silo do that.
 func (s *Keeper) sendOpenRequests(r *Replica) {
 	members, _ := r.Group.Members()
 	for _, m := range members.List {

@@ -14,10 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// A silo keeps the files of a replica that has moved away, and only newer entries can replace its log. An erasure must replace
-// those files too. So for an erasure, the silo asks the ledger's leader to add it as a temporary non-voting replica, and remains
-// one for as long as it repeats that request. Package operations requests these replicas with Set.Visit, and the leader calls
-// nextChange.
+// A silo keeps the files of a replica that has moved away, and only newer entries can replace its log. An erasure (siloctl erase)
+// must replace those files too. So for an erasure, the silo asks the ledger's leader to add it as a temporary non-voting replica,
+// and remains one for as long as it repeats that request. Package operations requests these replicas with Set.Visit, and the
+// leader calls nextChange.
 
 // temporaryTTL is how long one such request stays valid.
 const temporaryTTL = 3 * time.Second
@@ -51,7 +51,7 @@ func (v *temporaryRequests) active() []view.SiloID {
 func (s *Set) Visit(ctx context.Context) ([]*Replica, error) {
 	var onDisk []int
 	for number := 1; number <= s.Layout.Count && s.Dir.Path != ""; number++ {
-		if s.Self.Store.Keeps(PartOf(number)) {
+		if s.Self.Store.Keeps(PartOf(number)) { // this silo has, or once had, a replica of that ledger
 			onDisk = append(onDisk, number)
 		}
 	}

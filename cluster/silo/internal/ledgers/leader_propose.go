@@ -18,10 +18,11 @@ import (
 
 // In this file, the leader of a ledger appends the entries of a request, and answers with the outcome of each.
 //
-// A transaction releases its locks before its decision has reached the leader. So the decision of the next transaction, which
-// builds on it, may arrive first, and the ledger would reject that decision. The entries therefore pass through a decisionOrder,
-// which holds such an entry back until its predecessor is queued. Safety does not depend on that order. The reply does not wait
-// for entries that are held back. Instead it carries a ticket, with which the proposer asks for their outcomes later.
+// A transaction releases its locks before its decision (its commit record) has reached the leader. So the decision of the next
+// transaction, which builds on it, may arrive first, and the ledger would reject that decision. The entries therefore pass
+// through a decisionOrder, which holds such an entry back until its predecessor is queued. Safety does not depend on that order.
+// The reply does not wait for entries that are held back. Instead it carries a ticket, with which the proposer asks for their
+// outcomes later.
 //
 // A consensus.Bundle collects the outcomes of one request. Each entry is either refused there, or added and later queued for the
 // log. Bundle.Wait returns true when all outcomes are known, and false when all remaining entries are held back.
@@ -51,7 +52,8 @@ func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "the request has no entry"}
 	}
 
-	// This incarnation must begin its epoch before it appends to ledger 0. If that fails, all entries are refused.
+	// This incarnation must begin its epoch, a new period in the ledger's history (see package epochs), before it appends to
+	// ledger 0. If that fails, all entries are refused.
 	var epochErr error
 	if group == s.Ledgers.LedgerLog {
 		epochErr = s.Ledgers.Eras.Begin(ctx, s.Ledgers.LedgerLog)
@@ -74,7 +76,7 @@ func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger
 		}
 
 		if err == nil {
-			err = cmp.Or(commit.Known(p.Entry), epochErr)
+			err = cmp.Or(commit.Known(p.Entry), epochErr) // Known fails for a format that this build does not support
 		}
 		if err == nil && ctx.Err() != nil {
 			err = &consensus.NotSubmitted{Cause: ctx.Err()}

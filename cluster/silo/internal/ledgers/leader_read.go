@@ -11,8 +11,8 @@ import (
 )
 
 // In this file, the leader of a ledger answers link.OpRead, by which a silo without a replica reads in bulk. A request asks for
-// one of: the reminder log (News), a wait for undecided transactions that change reminders, a page of a scan, a page of a list,
-// or some states. It may name a position, which this replica must have reached.
+// one of: the log of recently changed reminders (News), a wait for undecided transactions that change reminders, a page of a
+// scan, a page of a list, or some states. It may name a position, which this replica must have reached.
 
 const (
 	// maxReadBytes is the approximate size limit of a reply to link.OpRead, unless a single state is larger.
@@ -34,7 +34,7 @@ func (s *Leaders) read(ctx context.Context, r *Replica, request []byte) *link.Le
 		err = errors.New("silo " + s.Self.Addr + " is behind another replica")
 	case q.News:
 		reply = r.reminderLog.await(ctx, q.Since, maxBytes)
-	// No other read here waits for a prepare.
+	// No other read here waits for an undecided transaction.
 	case q.Await:
 		bounded, cancel := context.WithTimeout(ctx, longPollTimeout) // otherwise the caller would consider this silo stalled
 		defer cancel()

@@ -18,8 +18,8 @@ import (
 // through Link. A silo that does not lead the ledger answers link.LeaderElsewhere, and names the leader if it knows one.
 //
 //	OpPropose      appends one entry, and answers with its result (leader_propose.go)
-//	OpProposeAll   the same for several entries; with a ticket, it asks for outcomes that were left out
-//	OpForgo        announces that an attempt will have no decision, so the entries that wait for it may proceed
+//	OpProposeAll   the same for several entries; with the ticket from an earlier reply, it asks for the outcomes that were left out
+//	OpForgo        announces that an attempt will have no commit record, so the entries that wait for it may proceed
 //	OpLoad         reads one state
 //	OpValidate     reports whether a transaction's reads are still current, or begins a snapshot read (Cut)
 //	OpTally        returns the transaction counts (txn_counts.go); the only request answered before this silo has compared them
@@ -64,6 +64,8 @@ func NewLeaders(c LeadersConfig) *Leaders {
 		Hint: c.Ledgers.ledgerLeader, Ledgers: c.Ledgers.Layout, HintOf: c.Ledgers.leaderOf,
 	}
 
+	// Gathers reports whether proposals are waiting to be sent. While they are, the log lets their batch carry the last commit to
+	// the followers, instead of a separate request.
 	c.Ledgers.LedgerLog.Expect(func() bool { return s.Link.Gathers(0) })
 	return s
 }
@@ -112,6 +114,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		reply.TakesAll = true
 
 		if group == s.Ledgers.LedgerLog && o.Status == link.LeaderOK {
+			// Add what the proposer needs to know about the ledger's history: see package epochs.
 			s.Ledgers.Eras.TellOfEra(r.Entry, reply)
 		}
 
@@ -134,12 +137,12 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			return elsewhere()
 		}
 
-		// A snapshot read gets the value that OpValidate has kept for it.
+		// A snapshot read gets the value that OpValidate has kept for it. PartOf cuts a reply down to the requested part.
 		if reply := s.snapshotReads.Load(ledger, r); reply != nil {
 			return r.PartOf(reply, s.MaxMessage)
 		}
 
-		// A prepare that writes the state may have committed in another ledger already.
+		// A prepared cross-ledger transaction that writes the state may have committed in another ledger already.
 		if err := ledger.Await(ctx, r.Key); err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}

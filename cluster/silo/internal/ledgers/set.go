@@ -24,9 +24,9 @@ import (
 // ledger's leader has added it. It closes the replica when the leader has removed it (keeper.go). The files stay on disk: a
 // replica that had forgotten its log could vote for a second leader when it is added again.
 //
-// The initial members are the silos that bootstrapped the cluster. Each computes the same placement among them, so they bootstrap
-// each ledger without exchanging messages. Self.Store is the identity of the data directory. It keeps a separate Raft identity
-// (consensus.Store.Part) for each ledger that this silo has ever had.
+// The initial members are the silos that bootstrapped the cluster. Each computes the same placement of the ledgers among them, so
+// they bootstrap each ledger without exchanging messages. Self.Store is the identity of the data directory. It keeps a separate
+// Raft identity (consensus.Store.Part) for each ledger that this silo has ever had.
 
 // These numbers identify the Raft groups of the membership log and of ledger 0 on their shared port. The two are separate groups,
 // so that the work of one does not delay the other. Ledgers 1 and up use the following numbers.
@@ -145,7 +145,8 @@ func Standing(stores consensus.Members, id view.SiloID) link.LogStanding {
 }
 
 // openLedgers opens the replicas that this silo already had, and bootstraps the ledgers that the placement among the initial
-// members assigns to it. seeds holds the initial snapshots after a restore, keyed by ledger number.
+// members assigns to it. seeds holds the initial snapshots after a restore, keyed by ledger number. Store.KeptPart returns the
+// Raft identity for a ledger, and creates it if necessary. Keeps reports whether it exists, and FoundPart bootstraps it.
 func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server, seeds map[int]*consensus.Seed) error {
 	if s.Layout.Count == 0 {
 		return nil
@@ -177,7 +178,8 @@ func (s *Set) openLedgers(ctx context.Context, initialMembers []consensus.Server
 			_, _, err = s.Self.Store.FoundPart(PartOf(number), initialReplicas)
 		}
 
-		// If the store has not joined this ledger's group yet, or was removed from it, the replica waits for an open request.
+		// If the store has not joined this ledger's group yet, or was removed from it, the replica waits until the leader tells
+		// it to open.
 		if err == nil && raftIdentity.Cluster() != "" && !raftIdentity.Removed() {
 			err = s.openReplica(ctx, number, raftIdentity, seeds[number])
 		}

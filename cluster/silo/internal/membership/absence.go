@@ -11,7 +11,7 @@ import (
 // The leader of the membership log measures the silence of each store (the time since its last contact), and draws two
 // conclusions from it:
 //
-//   - After departAfter, a silo that has handed its variables over has departed: the cluster was scaled down. The logs and the
+//   - After departAfter, a silo that has handed its variables over to others has departed: the cluster was scaled down. The logs and the
 //     servers of streams stop waiting for it. This can be undone, because the store stays a replica.
 //   - After Config.Forget, any store is removed permanently.
 //

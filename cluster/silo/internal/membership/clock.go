@@ -33,7 +33,7 @@ type calibration struct {
 const maxWallJump = 20 * time.Millisecond
 
 // LeaseClock returns the clock on which a silo measures leases. In-memory silos share one process, and may run in a test with
-// simulated time, so they use the process's clock. During an idle period, that clock stands still for all of them at once.
+// simulated time, so they use the process's clock. While such a test skips idle time, that clock stands still for all of them at once.
 func LeaseClock(inMemory *idle.Clock) func() time.Duration {
 	if inMemory != nil {
 		return newClock(inMemory.Now, func() (time.Duration, bool) { return 0, false }).read

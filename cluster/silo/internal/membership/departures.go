@@ -16,8 +16,8 @@ type memberLoss struct {
 	at   time.Time
 }
 
-// settleTime is how long it may take until all silos have reacted to a loss, or have received the same signal to stop.
-const settleTime = time.Second
+// stabilizationDelay is how long it may take until all silos have reacted to a loss, or have received the same signal to stop.
+const stabilizationDelay = time.Second
 
 func isStaying(m view.Member) bool { return m.State == view.Active || m.State == view.Joining }
 
@@ -51,12 +51,12 @@ func (m *Membership) Crashed(id view.SiloID) bool {
 	return known && !member.Alive() && !m.leaving[member.Run]
 }
 
-// isSettled provides view.Electorate.Settled: it reports whether the last loss is older than settleTime.
-func (m *Membership) isSettled() bool {
+// isStable provides view.Electorate.Settled: it reports whether the last loss is older than stabilizationDelay.
+func (m *Membership) isStable() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	return time.Since(m.lastLoss.at) > settleTime
+	return time.Since(m.lastLoss.at) > stabilizationDelay
 }
 
 // MayExit implements view.Electorate.MayExit: it reports whether the process of a silo that has left may exit at any moment, and
@@ -72,7 +72,7 @@ func (m *Membership) MayExit(id view.SiloID, members consensus.Members) bool {
 	}
 
 	replica, _ := members.Find(string(id))
-	return replica.LastContact.Before(m.lastLoss.at.Add(settleTime))
+	return replica.LastContact.Before(m.lastLoss.at.Add(stabilizationDelay))
 }
 
 // StayingVoters returns the voters of a log whose silos are alive and are not leaving.

@@ -90,7 +90,9 @@ func (d *Driver) Run(ctx context.Context) {
 }
 
 // execute performs one effect of a state machine. Ask, WindDown, Seal, Serving and Ended come from the member FSM, Verdict and
-// SendProbe from the detector, and Propose and Reject from the leader FSM.
+// SendProbe from the detector, and Propose and Reject from the leader FSM. The member FSM keeps this silo's membership, lease and
+// slots. The failure detector probes other silos, and a Verdict is its report to the leader. The leader FSM (view.Lead) decides
+// which silos are admitted or removed.
 func (d *Driver) execute(e view.Effect) {
 	m := d.Membership
 	switch e := e.(type) {
@@ -155,9 +157,10 @@ func (d *Driver) followLeadership(ctx context.Context) {
 		case !state.Self:
 			m.leaderFSM = nil
 		case m.leaderFSM == nil || m.term != state.Term:
-			// Each term begins with a new view.Lead, and continues the silences of stores from the record in the log.
+			// Each term begins with a new view.Lead, and takes the time for which each store has been silent from the record in
+			// the log.
 			m.leaderFSM = view.NewLead(m.leaderFSMConfig(), m.now(), m.registry.Current())
-			m.leaderFSM.Inherit(m.renewalAges)
+			m.leaderFSM.Inherit(m.renewalAges) // otherwise it would count every lease from the election
 			m.term = state.Term
 			m.lastContact = nil
 			m.leaderSince = time.Now()

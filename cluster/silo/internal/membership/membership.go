@@ -29,8 +29,9 @@ type Config struct {
 }
 
 // Membership holds the state machines of package view for one incarnation of a silo: the registry, which the log feeds, the
-// member FSM and the detector, which every silo runs, and the leader FSM, which only the leader runs. Its methods may be called
-// from any goroutine. The state machines are stepped under mu, and the Driver executes their effects outside it.
+// member FSM and the failure detector, which every silo runs, and the leader FSM, which only the leader runs. The registry builds
+// the views, the member FSM keeps this silo's lease and slots, and the leader FSM admits and removes silos. Its methods may be
+// called from any goroutine. The state machines are stepped under mu, and the Driver executes their effects outside it.
 type Membership struct {
 	self           view.Run
 	addr           string
@@ -278,7 +279,7 @@ func (m *Membership) senderOf(c view.Command) (run view.Run, addr string, ok boo
 	return run, member.Addr, ok
 }
 
-// Voted is the handler of link.ServiceVote.
+// Voted is the handler of link.ServiceVote. A vote is the report of another silo's failure detector, and not a Raft vote.
 func (m *Membership) Voted(from actor.Peer, payload []byte) {
 	v, err := view.DecodeVote(payload)
 	if err != nil || !m.isFrom(from, v.By) {

@@ -15,7 +15,7 @@ import (
 
 // In this file, the leaders of the membership log and of ledger 0 each change the members of their Raft group to match the view.
 // reconfigureLoop runs on every silo, and acts only on the groups that the silo leads. A view.Electorate decides the changes, one
-// at a time. A removable store is removed from the membership log first, and then from ledger 0.
+// at a time. A removable store, one that will not come back, is removed from the membership log first, and then from ledger 0.
 //
 // A removal is permanent, so each group has a guard against a wrong removal: keepNeededStores for the membership log, and
 // removableFromLedger for ledger 0. Each change names the version of the member list on which it was based, and fails if the list
@@ -132,7 +132,7 @@ func voteReports(table *view.Table, members consensus.Members) (reports []view.C
 }
 
 // recordDepartures tells ledger 0 to stop keeping changes for stores that have left it. Departed returns no stores before this
-// incarnation has begun a restore epoch (see package epochs).
+// incarnation has recorded the start of its leadership in the ledger's history (see package epochs).
 func (d *Driver) recordDepartures(members consensus.Members) {
 	for _, id := range d.Departed() {
 		if _, member := members.Find(id); !member {
@@ -145,6 +145,7 @@ func (d *Driver) recordDepartures(members consensus.Members) {
 // reconfigureOnce makes at most one change to a group's members. This silo must be the group's leader.
 func (d *Driver) reconfigureOnce(ctx context.Context, group *consensus.Group, members consensus.Members, removable map[view.SiloID]bool) {
 	m := d.Membership
+	// First free an address that a dead or moved store still has in the group, if a live silo has that address now.
 	if m.VacateForMembers(ctx, group, members) {
 		return
 	}
@@ -152,7 +153,7 @@ func (d *Driver) reconfigureOnce(ctx context.Context, group *consensus.Group, me
 	caughtUp := map[view.SiloID]bool{}
 	electorate := view.Electorate{
 		Table: m.views.Current(), Leader: m.self.ID, Awaited: d.isAwaited, Crashed: m.Crashed, Departed: m.HasDeparted,
-		Settled:  m.isSettled(),
+		Settled:  m.isStable(),
 		MayExit:  func(id view.SiloID) bool { return m.MayExit(id, members) },
 		Gone:     func(id view.SiloID) bool { return removable[id] },
 		CaughtUp: func(id view.SiloID) bool { return caughtUp[id] },

@@ -57,7 +57,7 @@ type successor struct {
 }
 
 // transferLeadership transfers the leadership of a group to e.Successor. That is e.Wanted, the silo on which the ledger's grains
-// are placed, or else a voter in the leaders' zone. Such a voter must have been the choice for HandOverAgain, so that a silo
+// are placed, or else a voter in silo.Config.LeaderZone. Such a voter must have been the choice for HandOverAgain, so that a silo
 // which has just given up the leadership in order to stop does not get it back. e.Wanted need not wait, because a stopping silo
 // has no grains. A diskless leader does not wait either: it may be one of the last two voters, and its crash would then stop the
 // log permanently.

@@ -52,6 +52,7 @@ func (s *Admin) RemoveEntry(ctx context.Context, r records.Record) records.Done 
 		return failure(err)
 	}
 
+	// JudgeRemoval compares the tags, and returns the change that removes the entry. Correct applies it.
 	c, err := h.JudgeRemoval(r, before)
 	if err != nil {
 		return records.Done{Refusal: err.Error()}

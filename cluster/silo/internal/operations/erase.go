@@ -21,8 +21,9 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file dispatches the steps of an erasure (see doc.go), and contains the step that deletes what a grain has stored. The
-// files erase_*.go contain the other steps, and the deletion of events, variables and stored files. Each step can be repeated.
+// An erasure removes some keys from the cluster, down to the bytes on its disks. This file dispatches its steps (see doc.go), and
+// contains the step that deletes what a grain has stored. The files erase_*.go contain the other steps, and the deletion of
+// events, variables and stored files. Each step can be repeated.
 //
 // A grain is deleted on the holder of its slot, inside Grains.Erase. That method takes a turn of the grain and ends its
 // activation, so the grain saves nothing in the meantime. The state.Owner that it passes identifies the grain and its slot to
@@ -33,7 +34,7 @@ import (
 //  3. deletes from ledger 0 what the find step found there (request.Found), if there are several ledgers;
 //  4. deletes the txn.State fields, the reminders and the other found states, in one transaction.
 
-// erasure holds the state of one step of an erasure. Erased collects the step's reply.
+// erasure holds the state of one step of an erasure. Erased collects the step's reply. An error of the type refusal is permanent.
 type erasure struct {
 	*Admin
 	records.Erased
@@ -63,7 +64,7 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, request records.Eras
 	switch {
 	case len(e.grains) > records.MostErased && !forAccounts:
 		return e.Erased, refusal{fmt.Errorf("an erasure may have %d keys", records.MostErased)}
-	case !s.Hosts.Blocks.Deletes():
+	case !s.Hosts.Blocks.Deletes(): // true only if all silos support deletions
 		return e.Erased, refusal{errors.New("a silo has a release that cannot erase. Finish the upgrade, or remove that silo")}
 	case forAccounts: // The silo that has sent the step logs the whole batch.
 	case request.Step != records.StepSurvey && request.Step != records.StepCheck && request.Step != records.StepFind && request.Step != records.StepRegions:
@@ -152,7 +153,7 @@ func (e *erasure) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	if onlyCheck {
 		return e.checkNoPendingWork(ctx, k, id, numbers)
 	}
-	if err := e.unlink(ctx, id); err != nil {
+	if err := e.deleteLookups(ctx, id); err != nil {
 		return err
 	}
 
@@ -281,9 +282,10 @@ func (e *erasure) deleteFromLedger0(ctx context.Context, owner state.Owner, numb
 	return err
 }
 
-// deleteDurable deletes a grains.State or a journal. Saving nil deletes a record. A journal with segments first gets a tombstone,
-// as in wire.DeleteJournal, so a failure cannot leave a part that looks like the whole journal. The segments are then
-// deleted from last to first, because a search for them stops at the first missing one. The tombstone is deleted last.
+// deleteDurable deletes a grains.State or a journal. Saving nil deletes a record. A journal with segments (further records with
+// its events) first gets a tombstone, as in wire.DeleteJournal, so a failure cannot leave a part that looks like the whole
+// journal. The segments are then deleted from last to first, because a search for them stops at the first missing one. The
+// tombstone is deleted last.
 func (e *erasure) deleteDurable(ctx context.Context, owner state.Owner, p *records.Part) (err error) {
 	provider := e.Hosts.Grains.States
 	versions := map[uint32]string{}

@@ -17,7 +17,8 @@ import (
 )
 
 // This file connects package deletions with the steps of an erasure. For deleted accounts, a silo sends the steps instead of
-// siloctl.
+// siloctl. An error of the type refusal is permanent. The field Remains of a step's reply describes the data that the step could
+// not erase.
 
 // handleAccounts answers an administrator's request to delete an account, or to list deleted accounts.
 func (s *Admin) handleAccounts(ctx context.Context, from actor.Peer, o records.AccountsOrder) (*records.DeletedAccounts, error) {
@@ -88,7 +89,7 @@ func (s *Admin) StepAtAll(ctx context.Context, request records.Erase) (map[strin
 	return s.stepAtAll(ctx, records.Request{ForAccounts: &request})
 }
 
-// findAliases lists all principals of the person who has the request's principal.
+// findAliases lists all principals that linked regions have for the person with the request's principal.
 func (e *erasure) findAliases(ctx context.Context) error {
 	if !e.isLinkedLogin(wire.NewID(logins.UserKind, e.request.Principal)) {
 		return nil
@@ -113,7 +114,7 @@ func (e *erasure) endLogin(ctx context.Context) error {
 		return err
 	}
 
-	err := e.unlink(ctx, id)
+	err := e.deleteLookups(ctx, id)
 	e.Remains = nil // The delete step repeats this, and reports what remains then.
 	return err
 }

@@ -21,7 +21,7 @@ func (e *erasure) catalogName(kind string) string {
 }
 
 // deleteEvents deletes the events of one key of a stream. It also removes the key from the stored progress of subscriptions whose
-// methods no build has any more.
+// methods no build has any more. It reports in e.Remains what it cannot erase.
 func (e *erasure) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck bool) error {
 	if err := e.Hosts.Deletions.Possible(); err != nil {
 		return refusal{err}

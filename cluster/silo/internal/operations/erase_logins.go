@@ -15,7 +15,9 @@ import (
 
 // This file erases a login in linked regions. The erasing region deletes the principal's variable in the logins.Directory, and the
 // others confirm that like the erasure of any global variable. Before they replace their files, they drop their own grains of
-// the login.
+// the login. The directory is a variable family that all regions share, and gives a person the same principal in each. A subject
+// identifies the person at a login provider. An alias is another principal of the same person. e.Remains describes the data that
+// could not be erased.
 
 // isLinkedLogin reports whether an id is a principal that other regions may know.
 func (e *erasure) isLinkedLogin(id wire.ID) bool {
@@ -109,7 +111,7 @@ func (e *erasure) eraseLogin(ctx context.Context, principal string) error {
 func (e *erasure) eraseLoginLocally(ctx context.Context, a loginIdentity, now int64, reason error) error {
 	e.Remains = append(e.Remains,
 		fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", reason))
-	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // Without that variable, only unlink can end the login.
+	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // Without that variable, only deleteLookups can end the login.
 		return nil
 	}
 
@@ -128,6 +130,7 @@ func (e *erasure) eraseLoginLocally(ctx context.Context, a loginIdentity, now in
 }
 
 // publishErasure publishes the time of a local-only erasure, if there is a subject and the directory can be written now.
+// Regions.ServesNow reports whether it can.
 func publishErasure(ctx context.Context, e *erasure, subject string, erasedAt int64) error {
 	if subject == "" || !e.Hosts.Regions.ServesNow(builtin.Logins) {
 		return nil

@@ -12,10 +12,11 @@ import (
 )
 
 // A wire.Lookup is a secondary kind whose grains point to the grains of a primary kind, and whose keys may be personal data. For
-// example, the subject of a login points to its principal. Erasing a grain deletes those pointers too.
+// example, the subject of a login (the person's id at the login provider) points to its principal. Erasing a grain deletes those
+// pointers too.
 
-// unlink deletes the states of other grains that point to a grain, if its kind has a wire.Lookup.
-func (e *erasure) unlink(ctx context.Context, id wire.ID) error {
+// deleteLookups deletes the states of other grains that point to a grain, if its kind has a wire.Lookup.
+func (e *erasure) deleteLookups(ctx context.Context, id wire.ID) error {
 	lookup := e.Hosts.Kinds[id.Kind()].Grain().Lookup
 	if lookup == nil {
 		return nil
@@ -43,8 +44,8 @@ func (e *erasure) unlink(ctx context.Context, id wire.ID) error {
 	return nil
 }
 
-// lookupKinds returns the kinds in which unlink has deleted states. Their keys are no longer known, so a purge covers each of
-// these kinds completely.
+// lookupKinds returns the kinds in which deleteLookups has deleted states. Their keys are no longer known, so the purge, which
+// rewrites the silos' files, covers each of these kinds completely.
 func (e *erasure) lookupKinds() (kinds []string) {
 	for _, id := range e.grains {
 		if k := e.Hosts.Kinds[id.Kind()].Grain(); k != nil && k.Lookup != nil && !slices.Contains(kinds, k.Lookup.Kind) {

@@ -28,15 +28,15 @@ import (
 //     (Letters.Fence).
 //  3. It checks that nothing has been stored for the keys since their deletion.
 //  4. It rewrites the files of the variables.
-//  5. It waits until the stored views of package indexes contain no deleted state, and rewrites the ledgers' databases.
+//  5. It waits until the views that are kept on disk contain no deleted state (Pages.Settle), and rewrites the ledgers' databases.
 //  6. It replaces each ledger's log and snapshots. This must come last, because a snapshot contains the database's files.
 //  7. It checks again, because a grain may have been called in the meantime.
 //
 // The silo's storage version (see storageVersion) is read before step 5. siloctl compares it with the version from a later
 // survey, and repeats the purge if they differ.
 
-// survey lists all stores of the cluster. It precedes the purges, and so waits for the first sign-ins that are in progress, which
-// may still store an erased principal.
+// survey lists all stores of the cluster. It precedes the purges, and so waits for the first sign-ins that are in progress
+// (AwaitAdoptions), which may still store an erased principal.
 func (e *erasure) survey(ctx context.Context) error {
 	if err := e.Hosts.Leaders.CatchUpWithMembers(ctx); err != nil {
 		return err
@@ -110,6 +110,7 @@ func (e *erasure) purge(ctx context.Context) error {
 	if err := e.checkAbsent(ctx, replicas); err != nil {
 		return err
 	}
+	// Wait until the log of writes for other regions has no change of a deleted variable.
 	if err := e.awaitScrubbed(ctx); err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func (e *erasure) purge(ctx context.Context) error {
 
 	// The backfill keeps its failures in memory, with their keys.
 	e.Backfill.Forget(e.grains)
-	e.Logins.ForgetWhere(isErasedPrincipal(e.grains, e.Directory))
+	e.Logins.ForgetWhere(erasedPrincipalFilter(e.grains, e.Directory))
 
 	if err := e.purgeVariables(ctx); err != nil {
 		return err
@@ -156,9 +157,9 @@ func (e *erasure) purge(ctx context.Context) error {
 	return e.checkAbsent(ctx, replicas)
 }
 
-// isErasedPrincipal returns a predicate for the principals that are among the erased grains, or that any region has erased. A silo
+// erasedPrincipalFilter returns a predicate for the principals that are among the erased grains, or that any region has erased. A silo
 // still has them cached if it was cut off when they were revoked.
-func isErasedPrincipal(grains []wire.ID, directory *logins.Directory) func(string) bool {
+func erasedPrincipalFilter(grains []wire.ID, directory *logins.Directory) func(string) bool {
 	erased := map[string]bool{}
 	for _, id := range grains {
 		if id.Kind() == logins.UserKind {
@@ -190,7 +191,7 @@ func (e *erasure) reportSetAsideDirs() {
 }
 
 // checkAbsent brings replicas up to date, and fails if any of them still has data of the grains: a state, a request with an
-// idempotency key, a dead letter, or a record of reminders that names one of the grains. For accounts it fills InUse instead.
+// idempotency key, a dead letter, or a record of reminders that names one of the grains. For deleted accounts it fills InUse instead.
 func (e *erasure) checkAbsent(ctx context.Context, replicas []*ledgers.Replica) error {
 	for _, r := range replicas {
 		if err := e.syncReplica(ctx, r); err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The deletion of a global variable reaches other regions through their links, without its key. But their files still contain its
-// bytes. So an erasure continues like this:
+// The deletion of a global variable (one that all linked regions share) reaches other regions through their links, without its
+// key. But their files still contain its bytes. So an erasure continues like this:
 //
 //  1. In the sweep step, askRegions appends a commit.Purge with Ask. Each region applies that command after the deletions.
 //  2. In each other region, the leader of ledger 0 finds that an erasure is due (confirmErasures), and does what siloctl does in
@@ -26,9 +26,10 @@ import (
 //     knows no keys, so it purges whole families.
 //  3. That leader appends a commit.Purge with Done. The links bring it back, and describeRegions reports it to siloctl.
 //
-// Erasures are tracked by version vectors, which hold one entry number per region. Region.Erasures holds the last entries that
-// requested an erasure, and Region.Purged holds the last ones that this region has carried out. Nothing is due while Purged
-// covers Erasures.
+// To sweep is to remove keys from the records that silos keep for themselves, and to purge is to rewrite a silo's files. Erasures
+// are tracked by version vectors, which hold one entry number per region. Region.Erasures holds the last entries that requested
+// an erasure, and Region.Purged holds the last ones that this region has carried out. Nothing is due while Purged covers
+// Erasures.
 
 const (
 	// erasurePollInterval is how often the leader looks for erasures of other regions.
@@ -110,7 +111,7 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 	}
 
 	// A process's record contains its key, and so does the entry that deletes the record. So all processes must have deleted
-	// their records before any file is replaced.
+	// their records before any file is replaced. Flows.Unretired returns the records that they have yet to delete.
 	var processRecords []wire.ID
 	for _, kind := range s.Ledgers.Ledger.Region().Families {
 		if s.Ledgers.Ledger.HasDeleted(kind) {
@@ -124,7 +125,7 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 	}
 
 	if step != records.StepPurge {
-		e.reportSetAsideDirs() // a purge would be pointless while such directories exist
+		e.reportSetAsideDirs() // a purge would be pointless while directories from before a rejoin exist
 		return e.Erased, nil
 	}
 
@@ -217,7 +218,8 @@ func (s *Admin) sweepAll(ctx context.Context, erasures commit.Vector) error {
 }
 
 // purgeAll makes all silos replace their files. A silo that has done so may get old files from a silo that has not. So purgeAll
-// fails if a silo's storage version has changed by the end.
+// fails if a silo's storage version (Stamp), which changes when it restarts or receives a replica or a snapshot, has changed by
+// the end.
 func (s *Admin) purgeAll(ctx context.Context) error {
 	purged, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepPurge})
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 )
 
 // This file sends the steps of the erasures that a silo drives itself: those of other regions, and those of deleted accounts.
-// A request has either ForRegion or ForAccounts.
+// A request has either ForRegion or ForAccounts. An erasure removes some keys from the cluster, down to the bytes on its disks.
+// The field Remains of a step's reply describes the data that the step could not erase.
 
 // stepAtAll runs a step on one silo after the other, and returns their answers, keyed by store.
 func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (map[string]records.Erased, error) {
@@ -36,7 +37,7 @@ func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (map[string]re
 	return all, nil
 }
 
-// stepAt runs one step on the silo at addr. The error may be a refusal, or a redirectError that names another silo.
+// stepAt runs one step on the silo at addr. The error may be a refusal, which is permanent, or a redirectError that names another silo.
 func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (records.Erased, error) {
 	step := r.ForRegion
 	timeout := link.DefaultTimeout

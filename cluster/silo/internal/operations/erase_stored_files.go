@@ -8,7 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// deleteFile deletes a file of package grains/files, with all contents that were ever stored under its key.
+// deleteFile deletes a file of package grains/files, with all contents that were ever stored under its key. It reports in
+// e.Remains what it cannot erase.
 func (e *erasure) deleteFile(ctx context.Context, id wire.ID, onlyCheck bool) error {
 	if e.Files.Host == nil {
 		return errors.New("its build has no store of files: start a silo that has one")

@@ -14,7 +14,8 @@ import (
 
 // This file contains the sweep step of an erasure. Besides the application's states, the ledgers contain the silos' own records,
 // which may name a key or quote its data: dead letters, cached replies and so on. commit.AllStored lists all types of records,
-// and each type that must be swept has a function here.
+// and each type that must be swept has a function here. e.Remains describes the data that could not be erased. The later purge
+// step rewrites each silo's files.
 
 // sweeps has a function for each type of record that commit.AllStored marks as Swept.
 var sweeps = map[string]func(*erasure, context.Context) error{

@@ -2,10 +2,10 @@ package operations
 
 import "time"
 
-// A purge fetches temporary replicas of the ledgers that have moved away from this silo (ledgers.Set.Visit), which changes the
-// silo's storage version (erasure.storageVersion), so that other purges must be repeated. If each purge fetched them again, two
-// overlapping erasures could make each other start over forever. So the silo keeps the temporary replicas for a while after a
-// purge.
+// A purge is the step of an erasure that rewrites a silo's files. It fetches temporary replicas of the ledgers that have moved
+// away from this silo (ledgers.Set.Visit), which changes the silo's storage version (erasure.storageVersion), so that other
+// purges must be repeated. If each purge fetched them again, two overlapping erasures could make each other start over forever.
+// So the silo keeps the temporary replicas for a while after a purge.
 
 // minLinger and maxLinger bound that time.
 const minLinger, maxLinger = 30 * time.Second, time.Hour

@@ -13,7 +13,8 @@ import (
 )
 
 // This file erases variables. Processes keep records of their own, in variables of the kind record.Name, which may contain the
-// key or elements of an erased variable. So both the deletion and the purge wait for the processes to drop those records.
+// key or elements of an erased variable. So both the deletion and the purge, which rewrites the silo's files, wait for the
+// processes to drop those records.
 
 // An erasure waits up to recordDeletionTimeout for the processes of a key to delete their records, and checks them every
 // recordPollInterval.

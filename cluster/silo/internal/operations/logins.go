@@ -21,10 +21,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file keeps the logins of this region in sync with the logins.Directory. The leader of each ledger makes a pass over the
-// subjects in that ledger. It publishes the principals that other regions could not derive from the subject, drops the principals
-// that another region has erased, and reports the people who have several principals. It does so when it becomes the leader, when
-// another region has published or erased something, and once a day.
+// This file keeps the logins of this region in sync with the logins.Directory, a variable family that all regions share. A
+// subject identifies a person at a login provider, and has a grain that stores the person's principal. The leader of each ledger
+// makes a pass over the subjects in that ledger. It publishes the principals that other regions could not derive from the
+// subject, drops the principals that another region has erased, and reports the people who have several principals. It does so
+// when it becomes the leader, when another region has published or erased something, and once a day.
 
 const (
 	// loginPageSize is how many subjects one scan reads, and maxConcurrentLogins how many are handled in parallel.
@@ -66,6 +67,7 @@ func (s *Admin) ShareLogins() {
 func (s *loginSharing) share(ctx context.Context) error {
 	s.Directory.NoteActivity()
 	regions := s.Hosts.Regions
+	// Has reports whether the directory is registered as a global variable, and MayShare fails while it must not be written.
 	var led []*ledgers.Replica
 	if regions.Has(builtin.Logins) && regions.MayShare(builtin.Logins) == nil {
 		led = slices.DeleteFunc(s.Ledgers.All(), func(r *ledgers.Replica) bool { return !r.Group.IsLeader() })
@@ -79,7 +81,8 @@ func (s *loginSharing) share(ctx context.Context) error {
 	}
 	s.mu.Unlock()
 
-	// A region that lacked an old erasure would publish aliases of the erased principal, and then lose them.
+	// A region that lacked an old erasure would publish aliases (other principals of the same person) of the erased principal,
+	// and then lose them. ServesNow reports whether the directory can be written without waiting for another region.
 	if len(led) == 0 || !regions.ServesNow(builtin.Logins) || !regions.IsCaughtUp() {
 		return nil
 	}
@@ -90,7 +93,7 @@ func (s *loginSharing) share(ctx context.Context) error {
 		return err
 	case !loginDirectory.HasKey() && s.Hosts.Kinds[logins.UserKind].Grain() != nil:
 		return loginDirectory.StoreKey(ctx)
-	case !loginDirectory.HasKey(): // no region has logins
+	case !loginDirectory.HasKey(): // no region has stored the directory's HMAC key, so none has logins
 		return nil
 	}
 

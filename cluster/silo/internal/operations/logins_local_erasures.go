@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// localErasureState is the number of the subject's state that holds the time of an erasure which could not be shared with the other
-// regions.
+// localErasureState is the number of the state of a subject (the grain for a person's id at a login provider) that holds the time
+// of an erasure which could not be shared with the other regions.
 const localErasureState = 3
 
 // publishErasures publishes the times of local-only erasures for the subjects of one ledger. Call it after their principals are

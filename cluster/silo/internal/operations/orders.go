@@ -44,7 +44,9 @@ func (s *Orders) Serve(ctx context.Context, from actor.Peer, payload []byte) ([]
 	return s.administer(ctx, from, r).Append(nil), nil
 }
 
-// administer executes a request whose sender has been checked.
+// administer executes a request whose sender has been checked. Joiner.Invite bootstraps a cluster (siloctl init), Invitable
+// checks whether it could, and Belongs reports this silo's cluster. Rights.Return frees a removed store's shares of bounded
+// counters.
 func (s *Orders) administer(ctx context.Context, from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	switch r.Op {
 	case link.AdminInit:

@@ -23,11 +23,11 @@ import (
 )
 
 // This file replaces stored states for an administrator (records.Put). Each value passes through the application's own codec
-// first. A record carries the tag of the value that the administrator has read. The request's conflict policy (records.Rule,
-// unrelated to authorization rules) compares that tag with the stored value, so a put overwrites no later change unless the
-// policy allows it. The outcomes Created and Replaced write. Unchanged (the value is stored already) and Kept (another value
-// stays) do not. A txn.State is written like a transaction, on any silo. A grains.State is replaced on the silo that holds its
-// grain. put_variable.go does the same for variables.
+// first. A record carries the tag (a hash, like an ETag) of the value that the administrator has read. The request's conflict
+// policy (records.Rule, unrelated to authorization rules) compares that tag with the stored value in its method Judge, so a put
+// overwrites no later change unless the policy allows it. The outcomes Created and Replaced write. Unchanged (the value is stored
+// already) and Kept (another value stays) do not. A txn.State is written like a transaction, on any silo. A grains.State is
+// replaced on the silo that holds its grain. put_variable.go does the same for variables.
 
 // maxConcurrentPuts is how many records of a request are written concurrently. A database has few connections, and grain calls
 // need them too.

@@ -13,8 +13,9 @@ import (
 
 // This file reads and edits variables and views with the code of this silo's build. A records.Hosted is one such variable
 // or view, and converts between its values and JSON. A CRDT cannot be overwritten. So a put reads the variable at a majority
-// of its replicas, and writes the difference (Hosted.Correct) as a client would. What others write to other elements is not
-// touched.
+// of its replicas, computes the difference (Hosted.Judge), and writes it (Hosted.Correct) as a client would. What others write to
+// other elements is not touched. A tag is a hash of a value, like an ETag, by which Judge detects a conflicting change. An error
+// of the type refusal is permanent.
 
 // show answers with the rows of a view, a query of a variable, or the readable form of a variable's states.
 func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, err error) {
@@ -129,7 +130,8 @@ func (p putRequest) writeEntries(ctx context.Context, h *records.Hosted, entries
 	return done, nil
 }
 
-// refusalIfFinal returns a refusal if a write has certainly not happened, and another attempt would not help.
+// refusalIfFinal returns a refusal if a write has certainly not happened, and another attempt would not help. front.Explain
+// reports the outcome in the field Fate.
 func refusalIfFinal(err error) error {
 	if problem := front.Explain(err); problem.Fate == front.NotRun && !problem.Retry {
 		return refusal{err}

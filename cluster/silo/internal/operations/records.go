@@ -87,6 +87,7 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.Feed != nil && r.Feed.Op != records.FeedSchemas:
 		reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
 	case r.Events != nil:
+		// Answer does this silo's part in deleting the events of a stream's key.
 		reply.Awaited, err = s.Hosts.Deletions.Answer(ctx, *r.Events)
 	case r.Failing != nil:
 		reply.Failures = s.localFailures(*r.Failing)
@@ -407,7 +408,7 @@ func (s *Admin) loadFromProvider(ctx context.Context, key commit.StateKey) (stor
 	err = cmp.Or(s.checkHolder(key.Grain), ctx.Err())
 	if err == nil {
 		err = s.Hosts.Grains.Rewrite(ctx, key.Grain, state.Field{Number: key.State}, func(value []byte) ([]byte, error) {
-			stored = txnhost.Holding(value)
+			stored = txnhost.Holding(value) // encodes the value as the ledger would store it
 			return nil, nil
 		})
 	}

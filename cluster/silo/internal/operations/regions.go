@@ -22,7 +22,7 @@ func (s *Admin) changeRegion(ctx context.Context, from actor.Peer, o records.Reg
 	switch {
 	case s.Hosts.Regions == nil || r.ID.Cluster == "":
 		return refusal{errors.New("the cluster is not a region. Its silos need Config.Region, and must have had a global variable")}
-	case !r.Founded:
+	case !r.Founded: // the ledger comes from a backup, and has not bootstrapped its own identity as a region yet
 		return errors.New("the restored cluster is not a region yet")
 	case o.Op == records.RemoveRegion || o.Op == records.RelinkRegion:
 		if r.Other(o.Name) == nil {

@@ -158,7 +158,7 @@ func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Sca
 	}
 
 	members := s.Self.Views.Current()
-	variableSilos := members.Keepers()
+	variableSilos := members.Keepers() // the members that store variables
 	l.Scan = &records.ScanOptions{Local: true}
 	replies := make([]records.Reply, len(variableSilos))
 	answered := make([]bool, len(variableSilos))
