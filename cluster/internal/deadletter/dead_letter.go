@@ -16,8 +16,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// recordsKind is the grain kind in the keys of the records. Their state number is wire.PlaceState, a number for system records,
-// which only silos write.
+// recordsKind is the grain kind in the keys of the numbered ledger records that each store one dead letter. Their state number is
+// wire.PlaceState, a number for system records, which only silos write.
 const recordsKind = "martinelli.deadletters"
 
 func keyOf(record int) commit.StateKey {
@@ -120,7 +120,7 @@ func (l *deadLetter) toDeadLetter() cluster.DeadLetter {
 
 // Wants returns the key of a dead letter's record if the background work b is an attempt to retry that dead letter (see
 // Store.deliver), and a function that reports whether a value of the record still requests that attempt. For other attempts, the
-// function is nil.
+// function is nil. b.Keeper is the grain id under which the work is stored.
 func Wants(b wire.Background) (commit.StateKey, func(value []byte) bool) {
 	if b.Keeper.Kind() != recordsKind {
 		return commit.StateKey{}, nil

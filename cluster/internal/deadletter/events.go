@@ -7,7 +7,8 @@ import (
 )
 
 // DropEvents removes the dead letters for the events of a topic (one key of a stream) up to a position, and for its events that
-// could not be published. It is called when a topic's events are deleted, after [Store.Settle] has returned on all live silos.
+// could not be published. It is called when a topic's events are deleted, after [Store.Settle] has returned on all live silos, so
+// that none of their writes is still in doubt. It first calls [Store.Fence], which does the same for the writes of removed silos.
 func (s *Store) DropEvents(ctx context.Context, topic wire.ID, upTo uint64) error {
 	if err := s.Fence(ctx); err != nil {
 		return err
@@ -39,6 +40,7 @@ func (l *deadLetter) isEventOf(topic wire.ID) (matches bool) {
 	switch {
 	case l.Source != wire.FromStream || l.Stream != topic.Kind():
 		return false
+	// DeliverNumber is the number of the method that delivers an event to the grain with the topic's key.
 	case l.Number == wire.DeliverNumber || l.Grain.Kind() == l.Stream:
 		return l.Grain.Key() == topic.Key()
 	}

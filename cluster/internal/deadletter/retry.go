@@ -11,9 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file performs the retries that an administrator has requested with Store.Retry. One goroutine (run) wakes after each
-// change of the dead letters or of the membership, and starts the requested retries for the grains that this silo serves. A
-// successful retry vacates the record. A failed retry clears the request, and stores its error.
+// This file performs the retries that an administrator has requested with Store.Retry. One goroutine (run) wakes after each change
+// of the dead letters or of the membership, and starts the requested retries for the grains that this silo serves. Config.Holds
+// reports whether it serves a grain. A successful retry frees the ledger record that stores the dead letter. A failed retry clears
+// the request, and stores its error.
 
 const (
 	// maxConcurrentGrains is the number of grains whose dead letters a silo retries at the same time.
@@ -73,7 +74,7 @@ func (s *Store) startRetries() {
 func (s *Store) retry(l *deadLetter) {
 	failure := s.deliver(l)
 	// The request stays if the grain has moved, this silo is stopping, or the call itself has failed before the grain accepted it
-	// (wire.Untaken). The exception is a grain that fails to activate, which counts as a failed attempt.
+	// (wire.Untaken). The exception is a grain that fails to activate, which counts as a failed attempt (wire.Unactivated).
 	if failure == errGrainMoved || failure != nil && s.lifetime.Err() != nil || wire.Untaken(failure) && !wire.Unactivated(failure) {
 		backoff.Sleep(s.lifetime, retryDelay)
 		return
@@ -104,9 +105,9 @@ func (s *Store) retry(l *deadLetter) {
 	}
 }
 
-// deliver calls the dead letter's method. The attempt's Keeper, which names where its work is stored, is the dead letter's
-// record, and its ID is the retry id. When the turn begins, the grain's silo uses both to check that the retry is still
-// requested: see Wants. So a dropped dead letter does not run.
+// deliver calls the dead letter's method. The attempt's Keeper, which names where its work is stored, is the dead letter's record,
+// and its ID is the retry id. When the turn begins, the grain's silo uses both to check that the retry is still requested: see the
+// function Wants. So a dropped dead letter does not run.
 func (s *Store) deliver(l *deadLetter) error {
 	var h wire.Handler
 	if k := s.Kinds[l.Grain.Kind()].Grain(); k != nil {

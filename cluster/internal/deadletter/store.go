@@ -20,16 +20,16 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file keeps an in-memory index of all dead letters, and changes their records. The ledger reports each write (onWrites), and
-// lockAndRefresh applies those writes to the index before any use. All changes of dead letters go through swap, which is a
-// compare-and-swap that runs one at a time on each silo. Settle and Fence ensure that no write is still in flight, so that no
-// dead letter arrives after a deletion.
+// This file keeps an in-memory index of all dead letters, and changes their records: each dead letter is stored in a numbered,
+// reusable record of the ledger. The ledger reports each write (onWrites), and lockAndRefresh applies those writes to the index
+// before any use. All changes of dead letters go through swap, which is a compare-and-swap that runs one at a time on each silo.
+// Settle and Fence ensure that no write is still in flight, so that no dead letter arrives after a deletion.
 
 // Config holds the dependencies and limits of a Store.
 type Config struct {
 	Ledger *commit.Ledger
-	Blocks Writer
-	Views  *view.Holder
+	Blocks Writer       // commits transactions
+	Views  *view.Holder // the current membership
 	Kinds  map[string]wire.Kind
 	Engine wire.Engine // makes the calls that retry dead letters
 	// CatchUp waits until Ledger has applied everything that was committed before the call.
@@ -253,7 +253,7 @@ func (s *Store) hasCapacity(m method) bool {
 // swap writes the record that choose returns. If the record has changed in the ledger meanwhile, swap calls choose again. choose
 // runs while s.mu is held, and returns a nil value if there is nothing to write.
 func (s *Store) swap(ctx context.Context, choose func() (n int, value []byte, err error)) error {
-	ctx, cancel := link.Bounded(ctx)
+	ctx, cancel := link.Bounded(ctx) // adds the default timeout if ctx has no deadline
 	defer cancel()
 
 	if err := s.beginWriting(ctx); err != nil {
@@ -328,7 +328,7 @@ func (s *Store) Settle(ctx context.Context) error {
 	defer s.endWriting()
 
 	for n := range s.inDoubt {
-		if err := s.Blocks.Swap(ctx, keyOf(n), unchanged); err != nil {
+		if err := s.Blocks.Swap(ctx, keyOf(n), keepValue); err != nil {
 			return fmt.Errorf("settling a dead letter: %w", err)
 		}
 		delete(s.inDoubt, n)
@@ -343,14 +343,14 @@ func (s *Store) Settle(ctx context.Context) error {
 // Such a silo has lost its lease before the first record gets its new version. So either it has read the old version, and the
 // ledger refuses its write, or it finds in Keep that it has no lease.
 func (s *Store) Fence(ctx context.Context) error {
-	if err := s.Blocks.Swap(ctx, keyOf(0), unchanged); err != nil {
+	if err := s.Blocks.Swap(ctx, keyOf(0), keepValue); err != nil {
 		return fmt.Errorf("stopping the dead letters of removed silos: %w", err)
 	}
 	return nil
 }
 
-// unchanged is a change function that keeps a record's value, so that the write only gives the record a new version.
-func unchanged(stored []byte) ([]byte, error) {
+// keepValue is a change function that keeps a record's value, so that the write only gives the record a new version.
+func keepValue(stored []byte) ([]byte, error) {
 	if len(stored) == 0 {
 		return []byte(vacant), nil
 	}

@@ -14,9 +14,10 @@ import (
 // ErrClosed is the error of reading a view after Close.
 var ErrClosed = errors.New("this node is closed")
 
-// Sources provides the variables from which views are computed. Its methods are called from any goroutine.
+// Sources provides the variables from which views are computed, on a device or a mesh node ("the node"). Its methods are called
+// from any goroutine.
 type Sources interface {
-	// Held returns the keys of a kind that are held here; "" stands for a single variable.
+	// Held returns the keys of a kind that are held here; "" stands for a variable that is not in a family.
 	Held(kind string) []string
 	Puller
 }
@@ -65,12 +66,13 @@ type Config struct {
 	Node Node
 	// Kinds must contain record.Kind() if it contains a process.
 	Kinds map[string]wire.Kind
-	// Follow is the Follow method of the node's mirror.Copies, whose Changed callback calls Host.ViewChanged.
+	// Follow subscribes to a view that a silo computes. It is the Follow method of the node's mirror.Copies, whose Changed callback
+	// calls Host.ViewChanged.
 	Follow func(ctx context.Context, viewName string) (wire.Followed, error)
 	// NotHeld is the error of reading what the node does not hold while it is offline.
 	NotHeld error
-	// Failed is called for each run that has failed or panicked, unless the run was only missing an input. It must not call
-	// Close.
+	// Failed is called for each run of a process that has failed or panicked, unless the run was only missing an input. It must not
+	// call Close.
 	Failed func(process, key string, err error)
 }
 
@@ -129,6 +131,7 @@ func (h *Host) Follow(ctx context.Context, viewName string) (wire.Followed, erro
 	if h.lifetime.Err() != nil {
 		return nil, ErrClosed
 	}
+	// If ctx asks for only one group (the rows of one key), Following returns the group's name, and SplitGroup its key.
 	if _, group := wire.SplitGroup(wire.Following(ctx, viewName)); group != nil && h.families == nil { // the device may not have the view's other groups
 		return h.config.Follow(ctx, viewName)
 	}
@@ -255,7 +258,7 @@ func (h *Host) ViewChanged(viewName string) {
 func (h *Host) SettledChanged() { h.scheduler.syncedChanged() }
 
 // Close ends all watches of views that could be computed here, and waits for the run in progress. Do not call it under the node's
-// lock. Overlays are left unchanged.
+// lock. The in-memory layers of Node.Overlay are left unchanged.
 func (h *Host) Close() {
 	h.cancel()
 	h.scheduler.work.Wait()

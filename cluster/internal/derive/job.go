@@ -11,6 +11,9 @@ import (
 // view into runs of the jobs that depend on it. A changed variable queues its readers. A changed view marks its readers dirty,
 // and they run in the next round, the rate-limited batch of reruns that dataflow.Round configures. The Host's callbacks call this
 // code from any goroutine, and scheduler.mu guards all its state. scheduler.go executes the runs.
+//
+// The node (the device) is synced while it is online and has no pending changes. While it is not, a run writes to overlays:
+// in-memory layers over variables, which are never pushed to the silos.
 
 // ErrRestless is passed to Config.Failed when the writes of processes keep triggering more runs. The process then waits for a
 // change that was not made by a process.

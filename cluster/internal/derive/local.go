@@ -15,12 +15,14 @@ import (
 )
 
 // This file implements local views, which a device computes from whatever it holds. The node reports each changed variable under
-// its own lock, and the view only records the variable's id. The next reader, or a timer, pulls those variables and runs the
-// network (network.go).
+// its own lock, and the view only records the variable's id. The next reader, or a timer, pulls those variables and runs the view's
+// dataflow operators (the type network, in network.go). They take and return batches: encoded lists of elements, with a positive
+// weight for an added element and a negative weight for a removed one.
 
 // FollowLocal is like wire.Engine.Follow, but computes the view from the variables that the device currently holds. All other
 // variables count as empty. It never waits, and does not contact a silo.
 func (h *Host) FollowLocal(ctx context.Context, viewName string) (wire.Followed, error) {
+	// key is nil unless ctx asks for only the rows of one key.
 	name, key := wire.SplitGroup(wire.Following(ctx, viewName))
 	v, err := h.localViewOf(name)
 	if err != nil {
@@ -169,6 +171,7 @@ func (v *localView) compute() error {
 	var added, removed any
 	if whole {
 		added, removed, err = v.all.Replace([][]byte{change})
+		// A frontier is the version of the copy. A new random Ingress makes it incomparable with earlier frontiers.
 		v.frontier = wire.Frontier{Ingress: rand.Uint64() | 1}
 	} else {
 		added, removed, err = v.all.Apply(change)
@@ -180,7 +183,7 @@ func (v *localView) compute() error {
 	}
 
 	v.frontier.Number++
-	v.watchers.Tell(added, removed, false)
+	v.watchers.Tell(added, removed, false) // queues the change for all watchers
 	return v.index(added, removed)
 }
 
@@ -205,6 +208,7 @@ func (v *localView) pull() (batches [][]byte, err error) {
 		}
 	}
 
+	// The method Still holds the node's lock during the call, so no variable changes.
 	node.Still(func(puller Puller) {
 		// The node reports changes under its lock, so none is missing here.
 		v.host.mu.Lock()
@@ -243,7 +247,8 @@ func (s *source) pullHeld(puller Puller, ids []wire.ID) ([]byte, error) {
 
 		delete(s.tails, id.Key())
 
-		// If even an empty state is refused, the key is not valid for the family's key type. Silos omit such a variable too.
+		// The feed converts a variable's states into batches. If it refuses even an empty state, the key is not valid for the
+		// family's key type. Silos omit such a variable too.
 		removal, replaceErr := s.feed.Replace(id.Key(), s.lattice.New().State())
 		if err != nil && replaceErr == nil {
 			return nil, fmt.Errorf("source %s: %w", id, err)
@@ -261,6 +266,7 @@ func (v *localView) index(added, removed any) error {
 		return nil
 	}
 
+	// follow.Weigh appends the encoded elements with the given weight.
 	changes := map[string][]flow.Weighted[string]{}
 	for _, item := range follow.Weigh(follow.Weigh(nil, v.kind, removed, -1), v.kind, added, +1) {
 		key := string(wire.KeyOfEntry([]byte(item.Elem)))

@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file runs the operators of one view, for view.go and local.go, under their locks. pull asks the node for the new deltas
-// of each source variable, and has a feed turn them into a batch of added and removed elements. run pushes those batches
-// through the operators, and returns the change of the view.
+// This file runs the operators of one view (a network), for view.go and local.go, under their locks. pull asks the node for the new
+// deltas of each source variable, and has a feed (flow.ReplacingFeed) turn them into a batch of added and removed elements. run
+// pushes those batches through the operators, and returns the change of the view.
 //
 // There are two kinds of failures. After an error of pull, a feed may have missed a delta, so the caller drops the whole network.
 // After an error of run the feeds are intact. So run drops only the operators, and later rebuilds them from the feeds.
@@ -74,7 +74,7 @@ type source struct {
 	feed        flow.ReplacingFeed
 	family      bool
 	generation  uint64                // for a family: Families.Whole at the time of begin. A different number means that some variable has not been held since
-	tails       map[string]*wire.Tail // by key: the feed's position in each variable's novelties
+	tails       map[string]*wire.Tail // by key: the feed's position in each variable's list of recent deltas
 	batchNumber uint64                // the number of the last batch
 }
 
@@ -172,7 +172,7 @@ func (s *source) pull(puller Puller, id wire.ID, batches [][]byte) (_ [][]byte, 
 	}
 
 	state, held := puller.Pull(id, tail)
-	novelties := tail.Novelties
+	deltas := tail.Novelties
 	reset := tail.Reset
 	tail.Novelties = nil
 	tail.Reset = false
@@ -189,7 +189,7 @@ func (s *source) pull(puller Puller, id wire.ID, batches [][]byte) (_ [][]byte, 
 		return append(batches, batch), true, err
 	}
 
-	for _, delta := range novelties {
+	for _, delta := range deltas {
 		batch, err := s.feed.Join(id.Key(), delta)
 		if err != nil {
 			return nil, true, err

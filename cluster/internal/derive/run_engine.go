@@ -15,6 +15,9 @@ import (
 // This file implements the wire.Engine that a process gets for one run on a device. Each read first records a dependency, so that
 // a later change runs the job again. Each write goes to an overlay, or nowhere in a dry run. Grain calls and transactions are
 // refused. A run may use its engine from several goroutines, but not after it has returned.
+//
+// A job is the instance of a process for one key. An overlay is an in-memory layer over a variable, which is never pushed to the
+// silos. The node (the device) is synced while it is online and has no pending changes, and its runs are then dry runs.
 
 // refusingEngine is an engine that refuses every operation. runEngine and sharedEngine embed it.
 type refusingEngine struct {
@@ -242,9 +245,9 @@ func (t *runEngine) RecordOutputs(_ context.Context, variable wire.ID, c wire.Ou
 	})
 }
 
-// Shared implements wire.Sharer. The first run that asks for a name computes the value. Each job that gets it depends on the
-// views that it was computed from. A value that is out of date is still returned, and the job runs again in the next round (see
-// dataflow.Round), which recomputes the value. A failure is not cached.
+// Shared implements wire.Sharer. The first run that asks for a name computes the value. Each job that gets it depends on the views
+// that it was computed from. A value that is out of date is still returned, and the job runs again in the next round (a
+// rate-limited batch of reruns: see dataflow.Round), which recomputes the value. A failure is not cached.
 func (t *runEngine) Shared(ctx context.Context, name string, value func(context.Context, wire.Engine) (any, error)) (any, error) {
 	p, subject := t.job.p, fmt.Sprintf("shared value %q of %s", name, t.subject)
 	var v *sharedValue

@@ -18,6 +18,11 @@ import (
 // picks the next job (next), runs it with a runEngine (run_engine.go), and handles the result (finishRun). While the node is synced, runs
 // are dry runs and overlays expire. While it is not, runs write to overlays, and the jobs whose views have changed are rerun in
 // rate-limited batches, the rounds of dataflow.Round. job.go queues jobs after changes.
+//
+// A job is the instance of a process for one key. The node (the device) is synced while it is online and has no pending changes. An
+// overlay is an in-memory layer over a variable, which is never pushed to the silos. A dry run discards its writes. A shared value
+// is computed from views once, for all jobs of a process. The depth of a run is the length of the chain of runs that has triggered
+// it.
 
 const (
 	// overlayGracePeriod is how long an overlay outlives the changes that it was computed from. The silos' result arrives

@@ -49,7 +49,8 @@ func (v *view) Use(use func(materialized any)) {
 	use(v.copy.Typed())
 }
 
-// Frontier implements wire.Followed. The frontier of a computed view cannot be compared with the frontiers of other nodes.
+// Frontier implements wire.Followed. A frontier identifies the updates that the copy contains. That of a computed view cannot be
+// compared with the frontiers of other nodes.
 func (v *view) Frontier() wire.Frontier {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -112,8 +113,9 @@ func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 
 	var items []flow.Weighted[string]
 
-	// A new mirror replaces the whole copy. Tap returns its elements, and a watcher from which Drain takes all later
-	// changes.
+	// A new mirror replaces the whole copy. Tap returns its elements, and a watcher from which Drain takes all later changes. A
+	// change has the added (Born) and removed (Died) elements, and follow.Weigh appends their encodings to items, with the weight
+	// +1 or -1.
 	whole, reset := v.mirror != mirror, false
 	if whole {
 		v.stopMirrorWatcher()
@@ -180,6 +182,7 @@ func (v *view) compute() (computed bool, err error) {
 	}
 
 	if whole {
+		// A new random Ingress makes the frontier incomparable with earlier ones.
 		v.frontier = wire.Frontier{Ingress: rand.Uint64() | 1}
 	}
 
@@ -187,7 +190,8 @@ func (v *view) compute() (computed bool, err error) {
 	return true, nil
 }
 
-// pull calls network.pull. On a device it does so inside Node.Still, so that all sources reflect the same moment.
+// pull calls network.pull. On a device it does so inside Node.Still, which holds the node's lock, so that all sources reflect the
+// same moment.
 func (v *view) pull(changed []wire.ID) (batches [][]byte, held bool, err error) {
 	if v.host.families != nil || len(v.plan.sources) == 1 {
 		return v.network.pull(v.host.sources, changed)
@@ -228,7 +232,7 @@ func (v *view) apply(batch []byte, whole, reset bool) (err error) {
 		added, removed, err = v.copy.Apply(batch)
 	}
 
-	v.watchers.Tell(added, removed, whole || reset)
+	v.watchers.Tell(added, removed, whole || reset) // queues the change for all watchers
 	return v.plan.wrapError(err)
 }
 

@@ -147,7 +147,8 @@ type Spelling struct {
 	// defaultDecimal is the decimal separator that usually goes with the cell separator: a point with commas, and a comma with
 	// semicolons.
 	defaultDecimal string
-	// strict disables assumptions based on common conventions. It is set for tables of entries.
+	// strict disables assumptions based on common conventions. It is set for a CSV file whose rows are the entries of a map or a
+	// set.
 	strict bool
 }
 

@@ -14,6 +14,9 @@ import (
 )
 
 // This file finds the header of a table, and maps its names to the key, the tag and the fields.
+//
+// A table is a CSV file with a row for each stored value, or for each entry of a map or a set. The tag is a hash of the exported
+// value, like an ETag.
 
 // separators are the cell separators that a table may use, in the order in which they are tried.
 const separators = ",;\t|"

@@ -19,10 +19,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file converts between records and the rows of a CSV file. The writer flattens a value into one column for each field,
-// named by its path, between the columns key and tag. The reader expects a file that people have edited: it searches for the
-// header and the separator, matches the names of columns loosely, and rebuilds each value's JSON from the cells. In a table of
-// entries, the key of a map's entry is part of the value, and so has columns like any field.
+// This file converts between records and the rows of a CSV file. The writer flattens a value into one column for each field, named
+// by its path, between the columns key and tag. The reader expects a file that people have edited: it searches for the header and
+// the separator, matches the names of columns loosely, and rebuilds each value's JSON from the cells. A record is one stored value
+// as JSON, and its tag is a hash of that value, like an ETag.
+//
+// A table of entries has a row for each entry of a map or a set. There the key of a map's entry is part of the value, and so has
+// columns like any field. The quote prefix is a leading apostrophe, which keeps a spreadsheet from evaluating or reformatting a
+// cell.
 
 // Table describes a CSV file. The file contains one state of one kind of grain, or else the variables or the saga runs of a kind.
 type Table struct {
@@ -246,7 +250,8 @@ func (c column) cell(value []byte) string {
 
 func (w tableWriter) Flush() error { return w.out.Flush() }
 
-// Options configure how to read a table that deviates from the export format.
+// Options configure how to read a table that deviates from the export format. Spelling has the locale settings for numbers and
+// dates.
 type Options struct {
 	Spelling
 	// Key names the column that holds the keys, in place of the column "key". If the value has a field of that name, the column

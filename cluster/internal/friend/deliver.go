@@ -16,9 +16,15 @@ import (
 // Again (retry at once).
 //
 // The silo trusts neither the author nor the relaying device. That device may repeat, reorder or omit units, so the ledger's
-// receipts decide: the outcome is Done for a processed unit, and Later for a unit that depends on an unprocessed change. The
-// author may name dots that it has never seen, so prepare checks them against the unit's dependencies (Overreaches). An error of
-// type Refusal results in Never.
+// receipts decide: the outcome is Done for a processed unit, and Later for a unit that depends on an unprocessed change. The author
+// may name dots that it has never seen, so prepare checks them against the unit's dependencies (Overreaches). An error of type
+// Refusal results in Never (permanently refused).
+//
+// A friend is a device of another principal. A unit is one change or one group, signed by the device of its author. A grant is a
+// signed permission to read or write variables. A sequence is the numbered changes that one incarnation of a device
+// (commit.Opening) has made to one variable, and the ledger's receipt records how many of them it has processed. An alias is the
+// hash by which friends know that incarnation. An operation has observed the dots that it removes or replaces. The ledger gives
+// each dot that it applies a new id, which is the ledger's name for it.
 
 var errMissingDependency = errors.New("it follows a change that the silos do not have yet")
 
@@ -56,7 +62,7 @@ func (n *Notary) deliver(signed [][]byte) []Result {
 func (d *delivery) process(i int, signed []byte) {
 	unit := &d.units[i]
 	var err error
-	*unit, err = Open(signed)
+	*unit, err = Open(signed) // only decodes it
 	if err == nil {
 		err = d.verifier.Unit(unit, signed, d.start)
 	}
@@ -119,7 +125,7 @@ func (d *delivery) isProcessed(unit *Opened) bool {
 }
 
 // depsMet reports whether the ledger has processed all changes that unit depends on. The device that pushes unit may have omitted
-// them.
+// them. Faults.Passes returns its second argument, unless a test has disabled that check.
 func (d *delivery) depsMet(unit *Opened) bool {
 	isMissing := func(n Need) bool { return d.receipt(n.Variable, n.Alias).Count < n.Number }
 	return d.Faults.Passes(UnitNeeds, !slices.ContainsFunc(unit.Needs, isMissing))
@@ -139,6 +145,7 @@ func (d *delivery) prepare(unit *Opened) (err error) {
 	if !d.depsMet(unit) {
 		return errMissingDependency
 	}
+	// Vet refuses a unit that is too costly, or whose author has seen data that the cluster has lost.
 	if err := d.Silo.Vet(unit); err != nil {
 		return err
 	}
@@ -151,6 +158,8 @@ func (d *delivery) prepare(unit *Opened) (err error) {
 		c := &unit.Changes[i]
 		tag := TagOf(d.verifier.Scheme, c.Variable)
 		exceedsDependencies := false
+		// Renamed replaces each run of observed dots by the runs that the callback passes to each. Seen returns the last dot that
+		// the dependencies cover, and Receipt.Became translates a run to the ledger's names.
 		c.Op, err = d.Silo.Renamed(c.Variable, c.Op, func(run crdt.Run, each func(crdt.Run)) {
 			each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 			r := d.receipt(tag, run.Actor)

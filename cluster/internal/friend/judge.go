@@ -15,6 +15,12 @@ import (
 // keeps one Judge for everything that its friends send, and a silo creates one for each request with units (deliver.go). Each
 // check goes through Faults.Passes under its own Check, so that a test can disable it. Package device performs some of the listed
 // checks itself.
+//
+// A friend is a device of another principal. A unit is one change or one group, signed by the device of its author. A certificate
+// binds a device's key to a principal. A grant lets a principal read or write a scope: a variable, or the variables with a key
+// prefix. A statement is a silo's signature over a state of a variable, with receipts that record which changes the state contains.
+// A base is a variable's state as the silos have it, without the pending changes of devices. A bulletin is the signed revocation
+// list. grant.Sealed verifies a signature.
 
 // Check identifies one of the checks that are applied to a friend's messages.
 type Check uint8
@@ -35,7 +41,7 @@ const (
 	UnitSignature
 	UnitNeeds     // the changes and the statements that a unit depends on have arrived
 	UnitAdmission // the variable's type admits the operation
-	UnitReach     // see Overreaches
+	UnitReach     // a unit removes only dots that its dependencies cover: see Overreaches
 	StatementSignature
 	StatementHash
 	StatementOrder // a statement is later than the one that the device has, and in the same history
@@ -61,9 +67,9 @@ func (f *Faults) Passes(c Check, ok bool) bool { return ok || f[c].On() }
 type Judge struct {
 	grant.Scheme
 	Faults
-	Authority []byte
+	Authority []byte // the cluster's public key
 	Bulletin  grant.Bulletin
-	// atSilo is true if the application's hooks run after the verifier. The verifier then ignores the revocation of a
+	// atSilo is true if the application's authorization hooks run after the verifier. The verifier then ignores the revocation of a
 	// variable, because only the hooks know which principals it was meant for.
 	atSilo bool
 

@@ -13,6 +13,11 @@ import (
 // and a silo. Unit and Statement are the bodies that get signed. Identity, Stated and Carried are records in a device's database.
 // The pb tags generate the codecs (format_gen.go), and their limits bound how much an untrusted sender can make a decoder
 // allocate.
+//
+// A friend is a device of another principal. A grant is a signed permission to read or write a scope: a variable, or the variables
+// with a key prefix. A bulletin is the signed revocation list, and the authority is the cluster's public key. A receipt is the
+// ledger's record of how many changes of a device it has processed. A locator is a hash that identifies a scope without revealing
+// its name. High-water marks identify the states of a cluster from which some data is derived.
 
 const (
 	// MaxScopes limits the number of scopes that one device shares.
@@ -107,23 +112,25 @@ func Seen(deps []Need, variable commit.Tag, alias crdt.Actor) uint64 {
 func Overreaches(run crdt.Run, seen uint64, r commit.Receipt) (applied bool) {
 	if run.To > seen {
 		run.From = max(run.From, seen+1)
-		_ = r.Became(run, commit.Actor, func(crdt.Run) { applied = true }) // the other dots have not been applied
+		// Became calls the function for the dots that the ledger has applied. Its error only concerns the other dots.
+		_ = r.Became(run, commit.Actor, func(crdt.Run) { applied = true })
 	}
 	return applied
 }
 
-// Statement is what a silo signs about a variable: a state, and which changes of devices that state contains.
+// Statement is what a silo signs about a variable: a state, and which changes of devices that state contains. Ties lists the other
+// variables that groups have changed together with this one.
 //
 //pb:options append=*Append decode=*DecodeStatement
 type Statement struct {
 	Variable wire.ID       `pb:"1=Kind 2=Key"`
-	Lineage  []grant.Point `pb:"3,enc=.Append,dec=grant.DecodePoint,type=grant.Point"`
-	At       int64         `pb:"4"`
-	Hash     []byte        `pb:"5"` // the hash of the state
-	Receipts []Receipt     `pb:"6"` // without the reasons of refusals
-	Past     []byte        `pb:"7"` // a device.Past with the high-water marks of the state
+	Lineage  []grant.Point `pb:"3,enc=.Append,dec=grant.DecodePoint,type=grant.Point"` // the ledger's position, and its restore epochs
+	At       int64         `pb:"4"`                                                    // when it was signed
+	Hash     []byte        `pb:"5"`                                                    // the hash of the state
+	Receipts []Receipt     `pb:"6"`                                                    // without the reasons of refusals
+	Past     []byte        `pb:"7"`                                                    // a device.Past with the high-water marks of the state
 	Ties     commit.Ties   `pb:"8,omitempty,enc=.Append,dec=commit.DecodeTies,type=commit.Ties"`
-	Grouped  string        `pb:"9"` // the cluster's device.Kinds, if Ties is not empty
+	Grouped  string        `pb:"9"` // the kinds that groups change (a device.Kinds), if Ties is not empty
 }
 
 // Head returns the point in the ledger's history that the statement describes.

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A friend is a device of another principal. A unit is one change or one group, signed by the device of its author. A grant is a
+// signed permission to share variables, and a statement is a signed state of a variable. A request has the outcome Done (success),
+// Later (postponed) or Never (refused) for each of them.
+
 // Tally collects the metrics and health warnings about a silo's work for friends. The zero value is ready to use, and it is safe
 // for concurrent use.
 type Tally struct {
@@ -41,7 +45,7 @@ func (t *Tally) Count(r Request, a Answer, forged int) {
 // Served records whether a request has failed as a whole.
 func (t *Tally) Served(err error) { t.serving.NoteFor(err, warningDuration) }
 
-// Undecided records that the hooks took too long to decide on a grant.
+// Undecided records that the application's authorization hooks took too long to decide on a grant.
 func (t *Tally) Undecided(s grant.Scope) {
 	t.granting.NoteFor(fmt.Errorf("no answer in time about %.100v", s.Variable), warningDuration)
 }

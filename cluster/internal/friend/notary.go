@@ -14,17 +14,23 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file implements the silo's side of the protocol. Package gateway creates a Notary for each request of a device, and calls
-// Answer, which may block. A request asks for one of three things: a certificate and grants (issue), signed states of variables
-// (signStatements), or that units be applied (deliver.go). After requestTimeLimit, the Notary starts no further part of the
-// request. The remaining results keep the outcome Again, and the device asks again.
+// This file implements the silo's side of the protocol for friends (devices of different principals). Package gateway creates a
+// Notary for each request of a device, and calls Answer, which may block. A request asks for one of three things: a certificate and
+// grants (issue), signed states of variables (signStatements), or that units be applied (deliver.go). After requestTimeLimit, the
+// Notary starts no further part of the request. The remaining results keep the outcome Again, and the device asks again.
+//
+// A grant is a signed permission to read or write a scope: a variable, or the variables with a key prefix. A unit is a device's
+// signed change or group. A statement is a silo's signature over a state of a variable, with the ledger's receipts, which record
+// how many changes of each device the state contains. High-water marks identify the states of a cluster from which some data is
+// derived. Signer.Seal appends a signature.
 
 // Silo is what a Notary needs from its silo for one request. Its methods may block. An error of type Refusal is final.
 type Silo interface {
 	Now() int64
 	// CatchUp waits until Receipts reflects everything that was committed before the call.
 	CatchUp() error
-	// Receipts and Tap are the methods of the silo's commit.Ledger. Lineage returns the ledger's lineage as of a position.
+	// Receipts and Tap are the methods of the silo's commit.Ledger. Tap records the deltas of some variables until end is called.
+	// Lineage returns a position of the ledger with the restore epochs that led to it.
 	Receipts(commit.Tag) []commit.Owned
 	Tap(variables []wire.ID, maxBytes int) (after uint64, end func() commit.Tapped)
 	Lineage(position uint64) grant.Lineage
@@ -44,10 +50,10 @@ type Silo interface {
 	Vet(*Opened) error
 	// Renamed returns op with the dots that it has observed renamed.
 	Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error)
-	// Apply authorizes the changes of one device on behalf of their author, and submits the allowed ones to the ledger. It does
-	// not let the ledger record a refusal, because the author may have made an earlier change that allows them, and must receive
-	// the refusal itself. It returns the reason for each sequence that has stopped. Afterwards, Receipts shows the results for
-	// the other sequences.
+	// Apply authorizes the changes of one device on behalf of their author, and submits the allowed ones to the ledger. It does not
+	// let the ledger record a refusal, because the author may have made an earlier change that allows them, and must receive the
+	// refusal itself. It returns the reason for each sequence (the changes of one device incarnation to one variable) that has
+	// stopped. Afterwards, Receipts shows the results for the other sequences.
 	Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error)
 }
 
@@ -58,7 +64,7 @@ func (r Refusal) Error() string { return r.Why.Error() }
 
 func failureResult(err error) Result {
 	r := Result{Outcome: Later, Reason: err.Error()}
-	r.Reason = wire.Cut(r.Reason, commit.MaxReason)
+	r.Reason = wire.Cut(r.Reason, commit.MaxReason) // truncates it
 	if errors.As(err, new(Refusal)) {
 		r.Outcome = Never
 	}
@@ -69,7 +75,7 @@ func failureResult(err error) Result {
 // Notary answers one request of a device.
 type Notary struct {
 	Silo      Silo
-	Authority grant.Signer
+	Authority grant.Signer // the cluster's signing key
 	// Bulletin is the newest revocation list. It was read before Silo is asked for any permission, so a revocation that arrives in
 	// between invalidates the grant.
 	Bulletin  grant.Bulletin
@@ -218,7 +224,7 @@ func (n *Notary) signStatement(w Want, read replicaState, captured commit.Tapped
 	}
 
 	s := Statement{Variable: w.Variable, Lineage: n.Silo.Lineage(captured.Position), At: n.Silo.Now(), Hash: sum[:], Past: past}
-	s.Ties = recorded.Ties
+	s.Ties = recorded.Ties // the other variables that groups have changed together with this one
 	if s.Ties.Last() > 0 {
 		s.Grouped = n.Silo.Grouped()
 	}

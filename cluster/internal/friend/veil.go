@@ -12,6 +12,10 @@ import (
 // A silo calls blind for each grant that it issues, and the device stores the result in its Share. The device puts the blinded
 // grant, whose scope is hidden, into its Hello, and calls Unveil on the grants of the other side. It calls Overlaps to find out
 // whether a friend's group depends on a change in one of its own ranges.
+//
+// A friend is a device of another principal. A grant is a signed permission to read or write a scope. A scope is a variable or a
+// range: the variables of a family whose keys have a given prefix. A Share is a scope that a device exchanges with its friends, and
+// a Hello is the first message that it sends to one.
 
 // Veil hides (blinds) the name of a grant's scope. It lets two devices find out which scopes both share, without revealing the
 // names of their other scopes to each other.
@@ -52,7 +56,8 @@ func enclosingScopes(s grant.Scope) []grant.Scope {
 	return all
 }
 
-// blind computes the Veil of a grant. Only silos have the secret of authority.
+// blind computes the Veil of a grant. authority is the cluster's signing key, whose secret only silos have. Its method Seal appends
+// a signature.
 func blind(authority grant.Signer, g grant.Grant) (v Veil) {
 	secret := authority.Hash(slices.Concat([]byte("martinelli-friends/labels"), authority.Secret))
 	keyed := secret[:]

@@ -59,6 +59,7 @@ func leafPart(class string) (Shape, func(*write) []byte) {
 	return nil, nil
 }
 
+// visibleFields returns the fields of a struct, except those with the tag json:"-".
 func visibleFields(t *transcode.Type) []transcode.Field {
 	return slices.DeleteFunc(slices.Clone(t.Fields), func(f transcode.Field) bool { return f.Name == transcode.Hidden })
 }
@@ -200,8 +201,7 @@ func (v *variable) renderStruct(t *transcode.Type, states [][]byte) ([]byte, err
 	return o.End(), nil
 }
 
-// operation reads the state, and returns one draft for all parts. It does not announce which elements to expect, so a socket
-// reads the whole state before it acknowledges the write.
+// operation reads the state, and returns one draft for all parts.
 func (s composed) operation(w *write) []byte {
 	root := s.root(w.variable)
 	if name := typeWithoutJSON(root); name != "" {
@@ -266,8 +266,9 @@ func (w *write) draftStruct(t *transcode.Type) []byte {
 	return draft
 }
 
-// withPart calls change with a nested write for a part of the body, and then copies that write's errors, canonical form and
-// effect to w.
+// withPart calls change with a nested write for a part of the body, and then copies that write's errors, canonical form and effect
+// to w. The canonical form of a body identifies a request that is repeated with an idempotency key. The effect says what applying
+// the write twice would do: Counts means that it would count twice.
 func (w *write) withPart(path string, t *transcode.Type, json []byte, change func(*write)) {
 	part := &write{variable: w.forPart(t), ctx: w.ctx, dotGenerator: w.dotGenerator, members: w.object(path, json)}
 	change(part)

@@ -27,21 +27,23 @@ type ConnConfig struct {
 	Send func(message []byte) error
 	// Other serves all operations except those on variables and views, each on its own goroutine.
 	Other func(context.Context, *Request, Emit) ([]byte, error)
-	// Explain converts an error into a problem. If it returns nil, the package-level function Explain is used.
+	// Explain converts an error into a problem, the form in which a client receives it (RFC 9457). If it returns nil, the
+	// package-level function Explain is used.
 	Explain func(error) *Problem
-	// Token receives the token of each message whose op is "token". It must not block.
+	// Token receives the authentication token of each message whose op is "token". It must not block.
 	Token func(token string)
-	// Ended is called for each request that has ended, with its problem if it has one.
+	// Ended is called for each request that has ended, with its problem if it has failed.
 	Ended func(*Request, *Problem)
 	// Sessions serves the requests that have session tokens. If it is nil, their tokens are ignored.
 	Sessions Sessions
 }
 
-// Sessions lets a client read its own writes of global variables after it has moved to another region.
+// Sessions lets a client read its own writes of global variables (those replicated between regions) after it has moved to another
+// region.
 type Sessions interface {
 	// Await waits until this region has the writes that the session tokens stand for.
 	Await(ctx context.Context, tokens string) error
-	// Token returns the token for the answer to a request that has ended with err, or "".
+	// Token returns the session token for the answer to a request that has ended with err, or "".
 	Token(ctx context.Context, r *Request, err error) string
 }
 
@@ -162,7 +164,8 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// begin registers a request as a task, charges its memory, and starts or queues it. size is the size of its message.
+// begin registers a request as a task, charges its memory to the caller's quota, and starts or queues it. size is the size of its
+// message.
 func (c *Conn) begin(r *Request, size int) (err error) {
 	data := c.config.Data
 	var v *variable
@@ -185,7 +188,7 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 	}
 
 	t := &task{Request: r, credit: r.Window, creditAdded: make(chan struct{}, 1)}
-	t.release, err = data.hold(requestBytes + size)
+	t.release, err = data.chargeMemory(requestBytes + size)
 	if err != nil {
 		return err
 	}
@@ -335,7 +338,7 @@ func (c *Conn) answer(r *Request, result []byte, token string, err error) {
 
 func (c *Conn) send(o Object) error {
 	// The request has been charged requestBytes already.
-	release, err := c.config.Data.hold(len(o) - requestBytes)
+	release, err := c.config.Data.chargeMemory(len(o) - requestBytes)
 	if err == nil {
 		defer release()
 

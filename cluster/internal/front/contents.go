@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// contents holds a variable as JSON, and its changes since the last flush. It has either a value, a sequence or elements.
+// contents holds a variable as JSON, and its changes since the last flush. It has either a value, a sequence (a text or a list) or
+// elements.
 type contents struct {
 	value, flushed string
 
@@ -14,7 +15,7 @@ type contents struct {
 
 	counts     map[string]int // a count for each element, because several dots or encodings may have the same JSON
 	netChanges map[string]int // +1 for elements added since the last flush, and -1 for removed ones; nil before the first flush
-	sum        digest
+	sum        digest         // an order-independent hash of the contents at the last flush
 
 	bytes   int
 	release func() // releases the memory that was charged
@@ -31,7 +32,7 @@ func (c *contents) size() int { return c.bytes + 2*len(c.value) }
 func (c *contents) charge(d *Data) error {
 	c.release()
 	c.release = func() {}
-	release, err := d.hold(c.size())
+	release, err := d.chargeMemory(c.size())
 	if err == nil {
 		c.release = release
 	}
@@ -85,8 +86,8 @@ func (c *contents) all() []byte {
 // whole returns the first update of a watcher. The contents must be flushed.
 func (c *contents) whole() Update { return c.sum.whole(c.all()) }
 
-// change is the result of a flush. It has either elements or splices, or whole is set because only the whole value describes the
-// change.
+// change is the result of a flush. It has either elements or splices (edits of a sequence), or whole is set because only the whole
+// value describes the change.
 type change struct {
 	added, removed, splices []string
 	whole                   bool

@@ -15,8 +15,12 @@ import (
 
 // This file serves editors: clients that have their own replica of a text or a list, and choose the ids of what they insert. The
 // server keeps no state for an editor, and only translates deltas between JSON and their encoding. So a write may be repeated at
-// any silo or worker. A watch sends the whole state, or what the editor's sketch lacks (text.go), and then each delta. doc.go
-// describes the format.
+// any silo, or at the web worker that runs a browser's edge node. A watch sends the whole state, or what the editor's sketch (an
+// invertible Bloom lookup table of what it has: see text.go) lacks, and then each delta. doc.go describes the format.
+//
+// An id consists of a writer and a counter. A seed is the secret that lets an editor use the ids of one writer. In a delta,
+// "places" are the positions of ids in the tree that orders the elements, and a crdt.Shape is the structure of a text or a list. A
+// position of a reader (wire.Tail) is the id of a replica's list of recent deltas (Trail), and an offset in that list (Number).
 
 // deltasMethod is the method of an editor's watch.
 const deltasMethod = "deltas"
@@ -51,8 +55,8 @@ type puller interface {
 	Pull(wire.ID, *wire.Tail) ([]byte, error)
 }
 
-// read returns the deltas after a position, without waiting. A worker reads between two writes, so that browser tabs learn the
-// order of the writes.
+// read returns the deltas after a position, without waiting. The web worker reads between two writes, so that browser tabs learn
+// the order of the writes.
 func (f *deltaFeed) read(context.Context) ([]byte, error) {
 	node, ok := f.Engine.(puller)
 	if !ok {
@@ -79,10 +83,10 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 
 	read := f.Engine.Read
 
-	// The first read returns the whole state, and later reads return novelties. A later read also returns a state if the replica
-	// does not know the position. Any state is sent whole if it is small or the editor does not support sketches. The first state
-	// is also sent whole to an editor that has nothing, and is otherwise compared with the sketch. A later large state ends the
-	// watch.
+	// The first read (Ask) returns the whole state, and later reads (Await) wait for new deltas (Novelties). A later read also
+	// returns a state if the replica does not know the position. Any state is sent whole if it is small or the editor does not
+	// support sketches. The first state is also sent whole to an editor that has nothing, and is otherwise compared with the
+	// sketch. A later large state ends the watch.
 	for answer, first := copies.Ask(ctx, read, f.id, new(wire.Tail), 0), true; ; answer, first = copies.Await(ctx,
 		read, f.id, wire.Tail{Trail: answer.At.Trail, Number: answer.At.Number}), false {
 		var json []byte // nil: the editor has to send a new sketch
@@ -108,7 +112,7 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 // difference returns an update with the parts of a text that the editor's sketch lacks, or nil if the sketch is too small to
 // determine them.
 func (f *deltaFeed) difference(answer copies.Answer, editorSketch []byte) ([]byte, error) {
-	release, err := f.hold(memoryPerEncodedByte*len(answer.State) + len(editorSketch))
+	release, err := f.chargeMemory(memoryPerEncodedByte*len(answer.State) + len(editorSketch))
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +142,7 @@ func (f *deltaFeed) update(answer copies.Answer) ([]byte, error) {
 		return nil, answer.Err
 	}
 
-	release, err := f.hold(memoryPerEncodedByte * len(answer.State))
+	release, err := f.chargeMemory(memoryPerEncodedByte * len(answer.State))
 	if err != nil {
 		return nil, err
 	}
@@ -165,12 +169,14 @@ func (f *deltaFeed) update(answer copies.Answer) ([]byte, error) {
 	return o.Raw("deltas", array(deltas)).End(), nil
 }
 
-// withSeed adds a new seed and its writer to o. The writer is a hash of the seed, so only an editor that knows the seed can
-// insert as that writer. Friends see the seed of the edits that they receive. So if principal is set, the seed is prefixed with a
-// hash of the principal, which makes it the seed's owner. Only the owner's devices may use the seed: see crdt.Signature.
+// withSeed adds a new seed and its writer to o. The writer is a hash of the seed, so only an editor that knows the seed can insert
+// as that writer. Friends (devices of other principals) see the seed of the edits that they receive. So if principal is set, the
+// seed is prefixed with a hash of the principal, which makes it the seed's owner. Only the owner's devices may use the seed: see
+// crdt.Signature.
 func withSeed(o Object, principal string) Object {
 	var random [8]byte
 	wire.ReadRandom(random[:])
+	// A Pen generates the ids of a seed. Its first id reveals the writer.
 	first, signature := crdt.NewPen(principal, binary.BigEndian.Uint64(random[:])|1, 0).Take(1)
 	seed := decimal(signature.Seed)
 	if signature.Owner != 0 {

@@ -10,8 +10,8 @@ import (
 // Data reads, watches and writes through an engine. Its methods may be called from any goroutine.
 type Data struct {
 	Engine wire.Engine
-	Table  *transcode.Table
-	Shapes Shapes
+	Table  *transcode.Table // the schemas of the kinds
+	Shapes Shapes           // the JSON adapters of the types of variables
 
 	// The remaining fields are optional.
 
@@ -19,12 +19,12 @@ type Data struct {
 	Serves func(kind string) bool
 	// MaxSize limits a value, in bytes. The default is the transcoder's limit.
 	MaxSize int
-	// Follow follows a view or a group, until changed returns false. By default, Engine is used.
+	// Follow watches a view, or a group (its rows with one key), until changed returns false. By default, Engine is used.
 	Follow func(ctx context.Context, name string, changed func(Change) bool) error
 	// Hold charges memory to the caller until release is called, or refuses to.
 	Hold func(bytes int) (release func(), err error)
-	// Guard is set if the caller shares copies of variables with other principals. By default, reads go through the copies of
-	// Engine.
+	// Guard checks permissions and quotas. It is set if the caller shares the cached copies of variables with other principals. By
+	// default, reads go through the copies of Engine.
 	Guard Guard
 	// Pace charges the work of a query, expressed as the number of bytes that would cost as much to send. It throttles the caller
 	// if others need the silo.
@@ -34,10 +34,11 @@ type Data struct {
 	// Sealer encrypts the cursor of a page whose rows have fields that JSON omits. A device needs no Sealer, because it holds the
 	// rows anyway.
 	Sealer Sealer
-	// KeepsKeys is true if Engine stores idempotency keys, that is, if it honours the Once of a write.
+	// KeepsKeys is true if Engine stores idempotency keys, that is, if it honours the key that WithOnce attaches to a write.
 	KeepsKeys bool
-	// Friend is the principal of a device that has friends: devices of other principals, with which it exchanges changes
-	// directly. Editors then get a second seed, for the edits that friends may see.
+	// Friend is the principal of a device that has friends: devices of other principals, with which it exchanges changes directly.
+	// Editors (clients with their own replica of a text or a list) then get a second seed, the secret from which their ids are
+	// derived, for the edits that friends may see.
 	Friend string
 }
 
@@ -58,7 +59,7 @@ type Update struct {
 // Emit sends an update. It blocks while the reader is slow. An error ends the subscription.
 type Emit = func(Update) error
 
-// Kind returns the kind with the given name, if it is served and its wire.Sort is one of sorts.
+// Kind returns the kind with the given name, if it is served and its category (wire.Sort) is one of sorts.
 func (d *Data) Kind(name string, sorts ...wire.Sort) (*transcode.Kind, error) {
 	if k := d.Table.Kind(name); k != nil && (d.Serves == nil || d.Serves(name)) {
 		for _, sort := range sorts {
@@ -193,7 +194,8 @@ func (d *Data) Keys(ctx context.Context, r *Request) ([]byte, error) {
 	return array(texts), nil
 }
 
-func (d *Data) hold(bytes int) (release func(), err error) {
+// chargeMemory counts bytes against the caller's memory quota until release is called.
+func (d *Data) chargeMemory(bytes int) (release func(), err error) {
 	if d.Hold == nil {
 		return func() {}, nil
 	}

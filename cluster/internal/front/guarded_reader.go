@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file connects one request to the copy of its variable that all readers on the node share (package copies). The copy knows
-// nothing about permissions. So a guardedReader asks the Guard before it starts, before each update that it sends, and every few
-// seconds.
+// This file connects one request to the copy of its variable that all readers on this silo or device (the node) share (package
+// copies). The copy knows nothing about permissions. So a guardedReader asks the Guard before it starts, before each update that it
+// sends, and every few seconds.
 
 const (
 	// recheckInterval is how often the permission to read is checked while a watch has nothing to send.
@@ -23,7 +23,7 @@ const (
 
 // Guard checks the permissions and quotas of a caller who shares copies of variables with other principals.
 type Guard interface {
-	// SharedCopies returns the copies, and the name under which Data.Hold is charged for them.
+	// SharedCopies returns the copies, and the name under which their memory is charged (Data.Hold).
 	SharedCopies() (_ *copies.Set, payer string)
 	// BeginRead calls read as one request of the caller, if the caller may read the variable. The fetched bytes count against the
 	// caller's quota of work.
@@ -78,6 +78,7 @@ func (v *variable) readOnce(ctx context.Context, req copies.Request, maxDirectBy
 		}
 
 		if maxDirectBytes > 0 && !set.Has(req.Key) {
+			// Ask reads the variable once. If the state is larger than the limit, it may return only the size (Withheld).
 			a := set.Ask(ctx, v.id, maxDirectBytes)
 			fetched = len(a.State) + a.Withheld
 			if a.Err != nil || fetched <= maxDirectBytes {

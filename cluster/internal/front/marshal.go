@@ -24,10 +24,10 @@ func (v *variable) marshal(t *transcode.Type, object wire.Object) ([]byte, error
 	return sanitizeJSON(json), err
 }
 
-// hasHiddenFields reports whether a lattice contains a struct of lattices that has a hidden field.
+// hasHiddenFields reports whether a lattice contains a struct of lattices that has a hidden field: one with the tag json:"-".
 func hasHiddenFields(t *transcode.Type) bool {
-	hides := func(f transcode.Field) bool { return f.Name == transcode.Hidden || hasHiddenFields(f.Type) }
-	return t.Class == transcode.Lattice && (slices.ContainsFunc(t.Fields, hides) || slices.ContainsFunc(t.Of, hasHiddenFields))
+	isOrHasHidden := func(f transcode.Field) bool { return f.Name == transcode.Hidden || hasHiddenFields(f.Type) }
+	return t.Class == transcode.Lattice && (slices.ContainsFunc(t.Fields, isOrHasHidden) || slices.ContainsFunc(t.Of, hasHiddenFields))
 }
 
 // sanitizeJSON quotes the integers that JavaScript would round. It also drops line breaks, which would end a server-sent event.

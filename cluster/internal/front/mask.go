@@ -17,7 +17,8 @@ import (
 
 const maskField = protowire.MaxValidNumber
 
-// seesUnknown is the encoded field that appears in the mask of a struct that embeds grains.Unknown.
+// seesUnknown is the encoded field that appears in the mask of a struct that embeds grains.Unknown, and so keeps the fields of
+// other builds.
 var seesUnknown = string(wire.AppendUint(nil, maskField, uint64(1)))
 
 // withMask appends the mask to a list of removed elements, if the lattice needs one. Each removal then also applies to the stored

@@ -141,7 +141,8 @@ func (v *variable) renderStore(s *dotStore) []byte {
 	return v.renderEntries(storeAs[mapStore](s))
 }
 
-// draftORMap returns the draft of a write. That is also the encoding of its crdt.ORMapOp.
+// draftORMap returns the draft of a write: a change whose dots a replica assigns later. That is also the encoding of its
+// crdt.ORMapOp.
 func (w *write) draftORMap() []byte {
 	codec := w.orMapCodec()
 	m, err := stateBefore(w, codec)
@@ -161,6 +162,7 @@ func (w *write) changeEntries(m mapStore) crdt.Change[mapStore] {
 	updated := map[string]bool{}
 	combined.Live = m.New()
 
+	// Refuse the removals that are ambiguous because they omit fields (partial.go).
 	if len(w.partial) > 0 {
 		w.checkPartialAmong(maps.Keys(maps.Collect(m.All())))
 	}
@@ -197,7 +199,7 @@ func (w *write) changeStore(t *transcode.Type, s *dotStore) crdt.Change[*dotStor
 		values := storeAs[valueStore](s)
 		return untypedChange(values.Set(w.dotGenerator, w.inheritFromOneOf(w.encode(0, "set", w.setMember()), values.All())))
 	case "CounterStore":
-		w.effect = Counts
+		w.effect = Counts // applying the write twice would count twice
 		return untypedChange(storeAs[*crdt.CounterStore](s).Add(w.dotGenerator, w.integer("increment")))
 	case "FlagStore":
 		if w.flagValue() {

@@ -218,7 +218,8 @@ func classify(err error) *Problem {
 		}
 	}
 
-	// A change that no replica will ever admit is the client's fault, unless a method has made it.
+	// A change that no replica will ever accept (crdt.Hopeless, crdt.ForeignChange) is the client's fault, unless a method has made
+	// it.
 	r, inadmissible := errors.AsType[*crdt.Inadmissible](err)
 	neverAdmissible := inadmissible && r.Fault == crdt.Hopeless || errors.As(err, new(*crdt.ForeignChange))
 	if neverAdmissible && !errors.As(err, new(Ran)) {

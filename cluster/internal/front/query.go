@@ -10,9 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file answers queries of variables and views. Package eval compiles a query and maintains its result. This file feeds it
-// the changes of a view, or the node's shared copy of a variable. It charges the work and the memory, and emits the page whenever
-// the page changes. It reads the source in the same way as a read or a watch, so the same rules are evaluated at the same times.
+// This file answers queries of variables and views. Package eval compiles a query and maintains its result. This file feeds it the
+// changes of a view, or the copy of a variable that all readers on this silo or device share. It charges the work (Data.Pace) and
+// the memory to the caller's quotas, and emits the page whenever the page changes. It reads the source in the same way as a read or
+// a watch, so the same rules are evaluated at the same times.
 
 // QueryMethod is the method of a read or a watch whose body is a query.
 const QueryMethod = "query"
@@ -249,7 +250,7 @@ func (q *viewQuery) applyChange(ctx context.Context, c Change) error {
 		return err
 	}
 
-	release, err := q.data.hold(bytes + elementBytes*len(c.Born))
+	release, err := q.data.chargeMemory(bytes + elementBytes*len(c.Born))
 	if err != nil {
 		return err
 	}

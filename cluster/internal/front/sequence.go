@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file contains the code that texts and lists share. The rest is in their adapters (text.go, list.go). A watcher gets the value
-// once, and then splices. A write by positions reads the state, applies its edits to that copy, and sends the resulting draft: a
-// change whose ids a replica assigns later.
+// This file contains the code that texts and lists share. The rest is in their adapters (text.go, list.go). A watcher gets the
+// value once, and then splices, which each remove and insert at one position. A write by positions reads the state, applies its
+// edits to that copy, and sends the resulting draft: a change whose ids a replica assigns later.
 
 // sequence is the Shape (the JSON adapter) of texts and lists. Most callers see a value and splices. Editors, which have their
 // own replica, exchange deltas: see deltas.go.
@@ -37,7 +37,7 @@ type sequenceAdapter[L any] interface {
 	parse(w *write, path string, json []byte) string
 	// joinAndDiff joins a delta, and returns the splices that it causes.
 	joinAndDiff(v *variable, state, delta L) []string
-	// edits reads the members of a write.
+	// edits parses the members of a write's JSON body.
 	edits(*write) []edit[L]
 }
 
@@ -136,11 +136,11 @@ func (s sequence[L, F]) operation(w *write) []byte {
 func (s sequence[L, F]) positionalOp(w *write) []byte {
 	codec := s.adapter.codec(w.variable)
 	edits := s.adapter.edits(w)
-	w.effect = Counts
+	w.effect = Counts // applying the write twice would make its edits twice
 
 	return encodeDraft(w, codec, func(state L, _ *crdt.Minter) L {
 		draft := crdt.EmptyState(codec)
-		dotGenerator := handles.Draft(w.ctx, wire.NewPlace(w.Engine), w.id)
+		dotGenerator := handles.Draft(w.ctx, wire.NewPlace(w.Engine), w.id) // generates the ids of a draft that may change a text or a list
 		for _, edit := range edits {
 			delta, err := edit(state, dotGenerator)
 			if err != nil {

@@ -15,6 +15,9 @@ import (
 // Each has two methods. open serves reads and watches: it joins deltas into a state, and keeps the JSON in a contents value
 // (contents.go) in sync with that state. operation serves writes: it takes the members of the body from a write (write.go), and
 // encodes the operation for the engine.
+//
+// operation also sets write.effect if the write is not idempotent: Counts if a repetition would count twice, and Spends if it would
+// also use up a replica's rights to a bounded counter. A draft is a change whose dots a replica assigns later.
 
 // Shape converts the variables of one type to and from JSON. It works on states whose elements stay encoded, so that a web page
 // needs only one copy of the code for all element types.

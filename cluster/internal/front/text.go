@@ -11,10 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file implements the sequenceAdapter (sequence.go) of texts, and the sketch through which a reconnecting editor receives
-// only what it lacks. A sketch is an invertible Bloom lookup table. Its items are strings that each describe a run of consecutive
-// ids: their places (locations in the tree that orders the characters), their characters, or their deletion. The server XORs the
-// hash of each of its own items into the editor's sketch. The items that both sides have cancel out, and peel recovers the rest.
+// This file implements the sequenceAdapter (sequence.go) of texts, and the sketch through which a reconnecting editor (a client
+// with its own replica of the text) receives only what it lacks. A sketch is an invertible Bloom lookup table. Its items are
+// strings that each describe a run of consecutive ids: their places (locations in the tree that orders the characters), their
+// characters, or their deletion. The server XORs the hash of each of its own items into the editor's sketch. The items that both
+// sides have cancel out, and peel recovers the rest.
 
 // textAdapter renders a text as a string. Positions are UTF-16 units.
 type textAdapter struct{}

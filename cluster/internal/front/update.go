@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file implements the Shape (the JSON adapter) of a map that merges by field. Its writes may have the member "update", which
-// writes exactly the fields that its JSON names. An update also identifies the record that it applies to, so that record is read
-// first, with the caller's permissions.
+// This file implements the Shape (the JSON adapter) of a map that merges by field: its values are records (structs), and concurrent
+// writes to different fields all take effect. Its writes may have the member "update", which writes exactly the fields that its
+// JSON names. An update also identifies the record that it applies to, so that record is read first, with the caller's permissions.
 
 var noRecordClass = Class{"NoRecord", 404}
 

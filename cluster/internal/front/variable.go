@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file reads and watches one variable. The node's copy of it is a jsonCopy: the variable's Shape (its JSON adapter) joins
-// each delta into a contents value (contents.go), which holds the variable as JSON. A change is encoded once, and all watchers
-// send the same bytes.
+// This file reads and watches one variable. All its readers on a silo or a device share one decoded copy (a copies.Form), of the
+// type jsonCopy: the variable's Shape (its JSON adapter) joins each delta into a contents value (contents.go), which holds the
+// variable as JSON. A change is encoded once, and all watchers send the same bytes.
 
 // variable is one variable that a request has named.
 type variable struct {
@@ -41,6 +41,7 @@ func (d *Data) variable(r *Request) (*variable, error) {
 		return nil, Refuse(Unsupported, "this node cannot show variable %s. Ask a silo", k.Name)
 	}
 
+	// Through makes the type pass the variable's values through the application's codec, which migrates them.
 	types := k.Value.Through(hosted.Variable().Values).Of
 	return &variable{d, wire.NewID(k.Name, r.Key), shape, hosted.Variable().Lattice, k.Value.Lattice, types, k.Value.MergesFields}, CheckKey(k, r.Key)
 }
@@ -112,7 +113,7 @@ func (v *variable) watch(ctx context.Context, emit Emit) error {
 // watcher is the guardedReader of a jsonCopy.
 type watcher struct {
 	*guardedReader
-	position string // the position of the last update
+	position string // Update.Position of the last update: a hash of the whole value
 }
 
 func (v *variable) newWatcher(ctx context.Context) (*watcher, error) {

@@ -23,15 +23,15 @@ type write struct {
 	members    map[string][]byte // the members that the Shape has not consumed yet
 	knownNames []string          // the names of the members that the Shape has asked for
 	err        error
-	partial    map[string]*partialRemovals // the removals that omit fields, by their masks
+	partial    map[string]*partialRemovals // the removals that omit fields, by the mask of the fields that they specify
 
 	before       []byte       // the state, once it is read
-	dotGenerator *crdt.Minter // generates the dots of the draft
+	dotGenerator *crdt.Minter // generates provisional dots, which a replica replaces later
 	stateErr     error        // why the required state could not be read, or does not fit a splice or an update
 	ambiguityErr error        // why a removal is ambiguous in that state
 
-	canonical []byte // see Once.Content
-	effect    Effect
+	canonical []byte // the canonical form of the body: see Once.Content
+	effect    Effect // what applying the write twice would do
 }
 
 func (v *variable) write(ctx context.Context, r *Request) error {

@@ -10,6 +10,9 @@ import (
 // serial number, and so invalidates exactly what its subject was issued before. Silos sign the revocation list, and devices pass
 // it on to their friends. A Lineage lets a device determine offline whether two revocation lists, or two signed states, come from
 // the same history of the cluster.
+//
+// A certificate binds a device's key to a principal, and a grant lets a principal share variables with friends (devices of other
+// principals). A subject is a hash that stands for a principal or a variable.
 
 // MaxRevocations bounds the entries of a revocation list.
 const MaxRevocations = 2048

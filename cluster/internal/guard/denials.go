@@ -9,10 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file adds denials to the request log, together with the rules or the hook that caused them.
+// This file adds denials to the request log, together with the rules or the authorization hook that caused them.
 
-// shouldLog reports whether a decision is a final denial, and the request log is enabled. A denial is not final if it came before
-// the request's body had arrived (Early), and a rule has asked for that body (Looked).
+// shouldLog reports whether a decision is a final denial, and the request log is enabled (Keeps). A denial is not final if it came
+// before the request's body had arrived (Early), and a rule has asked for that body (Looked).
 func (g *Guard) shouldLog(ctx context.Context, err error) bool {
 	if err == nil || !g.Activity.Keeps() || rules.Undecided(err) {
 		return false

@@ -16,6 +16,10 @@ import (
 // Guard.decide makes each decision, on the goroutine of the request. It first lets the rules and hooks read from the nearest
 // replicas. If they refuse after such a read, it catches up with the ledger and evaluates them once more, with fresh reads. Rules
 // and hooks read through a hookEngine, which also applies the earlier changes of the same transaction or group to what they see.
+//
+// The hooks are the application's authorization functions. A fresh read reflects everything that was committed. A wire.Asked is the
+// context of one decision: it holds the details of the request, and records what the decision has used. A range is the keys of a
+// family that begin with a prefix, and a room is a presence room (package presence).
 
 // Guard holds the rules and hooks of one incarnation of a silo. Its exported fields must not change.
 type Guard struct {
@@ -30,9 +34,11 @@ type Guard struct {
 
 	Engine wire.Engine
 	Kinds  map[string]wire.Kind
-	// ReadAt is the ReadAt method of the silo's variable host.
+	// ReadAt is the ReadAt method of the silo's variable host. It reads a state that should include the ledger's changes up to the
+	// position after, and returns the position that the state does include.
 	ReadAt func(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
-	// HighestLevel is the HighestLevel method of the same host.
+	// HighestLevel is the HighestLevel method of the same host. It returns wire.All unless a replica of the variable is down, and
+	// then wire.Majority.
 	HighestLevel func(variable wire.ID) wire.Level
 	// CatchUp returns a position of the ledger that covers all commits so far, once the silo has applied that position.
 	CatchUp func(context.Context) (uint64, error)
@@ -187,8 +193,8 @@ func (g *Guard) callReadHook(ctx context.Context, r wire.Reading) error {
 
 var errNoWrite = errors.New("the principal may only read")
 
-// Grant calls the hook that issues grants for friends. A grant lasts for days, so a read-only result is checked again with fresh
-// reads, like a refusal.
+// Grant calls the hook that issues grants: signed permissions to share variables with friends (devices of other principals). A
+// grant lasts for days, so a read-only result is checked again with fresh reads, like a refusal.
 func (g *Guard) Grant(ctx context.Context, principal string, hook func(context.Context) (write bool, err error)) (bool, error) {
 	err := g.decide(ctx, principal, func(ctx context.Context, _ *wire.Asked) error {
 		write, err := hook(ctx)
@@ -216,8 +222,8 @@ func (g *Guard) decide(ctx context.Context, principal string, evaluate func(cont
 	}
 
 	a.Place = &hookEngine{Engine: g.Engine, guard: g, asked: a}
-	admits := a.Admits
-	a.Admits = nil // Data that the nearest replica lacks is not necessarily lost, because another replica may have it.
+	admits := a.Admits // returns the reason why replicas would refuse a device's operation
+	a.Admits = nil     // Data that the nearest replica lacks is not necessarily lost, because another replica may have it.
 	err := evaluate(ctx, a)
 
 	// The first result stands if it allows the request, involved no read from a replica (Doubt is not set), or is a failure to
@@ -363,6 +369,7 @@ func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, us
 
 	_, err := p.guard.ReadAt(ctx, id, 0, use)
 	if errors.Is(err, wire.ErrUnknown) { // a read has no effect
+		// WithoutFate removes the part of the text that says that the outcome is unknown.
 		err = fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 

@@ -137,9 +137,9 @@ func (h History) Begin(after uint64, now time.Time, random uint64) History {
 	return h
 }
 
-// Entry returns the log entry that replaces the given version at Key with h. It must be the next entry of the log, and client
-// must be the client number that the ledger assigns next. It is a single entry, so that nothing comes between an epoch and the
-// position after which it begins.
+// Entry returns the log entry that replaces the given version at Key with h. It must be the next entry of the log, and client must
+// be the client number that the ledger assigns next. The entry registers that client, commits the write and ends the client. It is
+// a single entry, so that nothing comes between an epoch and the position after which it begins.
 func (h History) Entry(version commit.Attempt, client uint64) []byte {
 	value, _ := json.Marshal(h) // cannot fail for numbers, strings and times
 	return commit.EncodeEntry(commit.Register{}, commit.Decision{

@@ -18,7 +18,8 @@ import (
 // compare-and-swap, returns the stored answer, or waits while another attempt runs. The caller then makes its attempt, and ends
 // the claim. Each attempt has a random number, so an attempt whose claim was taken over can no longer change the entry.
 //
-// An entry (entry.go) has a hash of its request, and is valid until it expires. While it has no answer, it holds the transaction
+// The state of a key is an entry (entry.go). Keys are hashed to a fixed number of ledger records, and a bucket is the entries of
+// one record. An entry has a hash of its request, and is valid until it expires. While it has no answer, it holds the transaction
 // id that all attempts share (client, seq), and describes the last attempt: its number (attemptNumber), its silo, and the time
 // until which it may deliver an answer (until). bucket.expire drops an entry when both times have passed. That includes a zero
 // entry, which is how Release removes an entry.
@@ -34,8 +35,8 @@ var (
 const (
 	// maxAnswerBytes limits the size of a stored answer.
 	maxAnswerBytes = 64 << 10
-	// settleTimeout is how long an attempt may take to store its answer.
-	settleTimeout = 5 * time.Second
+	// storeAnswerTimeout is how long an attempt may take to store its answer.
+	storeAnswerTimeout = 5 * time.Second
 )
 
 // Request is a request with an idempotency key.
@@ -47,7 +48,7 @@ type Request struct {
 	Content []string
 	// Keep is how long the key stays valid after its first use.
 	Keep time.Duration
-	// ID is the id for the call if this is the first attempt. It may be zero.
+	// ID is the transaction id for the call if this is the first attempt. It may be zero.
 	ID wire.BlockID
 	// Admit may refuse a new key. It receives the size of the principal's entries, including the new one, and the size of all
 	// entries.
@@ -161,7 +162,7 @@ func (s *Store) claim(ctx context.Context, b *bucket, r *Request, name string, a
 	}
 
 	deadline, _ := ctx.Deadline()
-	e.attemptNumber, e.until = attempt, deadline.Add(settleTimeout).UnixMilli()
+	e.attemptNumber, e.until = attempt, deadline.Add(storeAnswerTimeout).UnixMilli()
 	e.silo = string(s.ledger.Self.ID)
 	e.incarnation = s.ledger.Self.Incarnation
 
@@ -243,7 +244,7 @@ func (c *Claim) Leave() {
 }
 
 func (c *Claim) end(change func(*bucket, *entry)) error {
-	ctx, cancel := context.WithTimeout(c.store.lifetime, settleTimeout)
+	ctx, cancel := context.WithTimeout(c.store.lifetime, storeAnswerTimeout)
 	defer cancel()
 
 	isCurrent := false

@@ -11,7 +11,7 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Erase replaces the stored answers of the given grains with errors. Their keys stay in use, so no request runs again.
+// Erase replaces the stored answers of the given grains with errors. Their idempotency keys stay in use, so no request runs again.
 func Erase(ctx context.Context, d txnhost.Directory, grains []wire.ID) error {
 	callees := calleesOf(grains)
 	erased := func(record []byte) []byte {
@@ -45,7 +45,8 @@ func Erase(ctx context.Context, d txnhost.Directory, grains []wire.ID) error {
 	return nil
 }
 
-// Keeps reports whether a replica has an answer from one of the given grains, or an attempt that may still store one.
+// Keeps reports whether a replica of the ledger has a stored answer from one of the given grains, or an attempt that may still
+// store one.
 func Keeps(l *commit.Ledger, grains []wire.ID) (found bool) {
 	callees := calleesOf(grains)
 	now := time.Now().UnixMilli()

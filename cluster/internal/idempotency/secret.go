@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Secret returns random bytes that all silos of the cluster share. The first call stores them beside the keys.
+// Secret returns random bytes that all silos of the cluster share. The first call stores them in the ledger, beside the idempotency
+// keys.
 func (s *Store) Secret(ctx context.Context) (secret [64]byte, err error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()

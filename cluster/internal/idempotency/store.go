@@ -18,11 +18,14 @@ import (
 
 // This file counts the bytes that each principal's keys use, for quotas, and removes expired keys every few minutes. The ledger
 // reports each write (onWrites), and lockAndRefresh applies those writes to the counts before any use. claim.go claims the keys.
+//
+// An entry is the stored state of one idempotency key, and its owner is a hash of the principal. Keys are hashed to a fixed number
+// of ledger records, and a bucket is the entries of one record.
 
 const (
 	// Expired entries are removed from the ledger after one to two times sweepInterval.
 	sweepInterval = 5 * time.Minute
-	// One ledger entry sweeps at most this many records, or about this many bytes.
+	// One write to the ledger sweeps at most this many records, or about this many bytes.
 	sweepBatchRecords, sweepBatchBytes = 64, 128 << 10
 )
 

@@ -17,7 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The names of the grain kinds of package login. The grain of a subject stores its principal in state number 1.
+// The names of the grain kinds of package login. A subject identifies one person at one OpenID Connect provider, and its grain
+// stores its principal in state number 1.
 const (
 	SubjectKind = "login.Subject"
 	UserKind    = "login.User"
@@ -32,13 +33,20 @@ func IsPrincipal(name string) bool {
 	return ok && len(rest) == Length && strings.Trim(rest, "abcdefghijklmnopqrstuvwxyz234567") == ""
 }
 
-// Region is the part of its silo's *regions.Regions that a Directory needs. That type documents the methods.
+// Region is the part of its silo's *regions.Regions that a Directory needs. Each kind is a built-in global variable, that is, one
+// that is replicated between regions.
 type Region interface {
+	// Uses reports whether all silos declare the kind, and the ledger has registered it or is expected to.
 	Uses(kind string) bool
+	// Has reports whether the ledger has registered the kind as global, and has not dropped it.
 	Has(kind string) bool
+	// MayShare returns an error if the kind must not be written now.
 	MayShare(kind string) error
+	// AwaitGlobal waits until global variables may be used.
 	AwaitGlobal(ctx context.Context) error
+	// IsCaughtUp reports whether this region has all writes that the others have reported.
 	IsCaughtUp() bool
+	// Writes returns the number of global writes of each region that has answered, by region name.
 	Writes(kind string) map[string]uint64
 }
 
@@ -46,8 +54,8 @@ type Region interface {
 //
 // Each person has a sequence of derived principals. The first is an HMAC of the subject, and each further principal is an HMAC of
 // the previous one. An erasure deletes the variable that has the principal as its key. A deletion is permanent, wins over
-// concurrent writes, and leaves only a hash. So the person's current principal is the first one whose variable is not deleted,
-// and a first login needs no global write.
+// concurrent writes, and leaves only a hash. So the person's current principal is the first one whose variable is not deleted, and
+// a first login (a person's first sign-in in a region) needs no global write.
 //
 // A principal that was created in another way is published as an alias of the current derived principal, and is offered in its
 // place. A region never replaces a principal that it has issued, so a person who had a different principal in each of two regions

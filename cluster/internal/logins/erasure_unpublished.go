@@ -10,8 +10,9 @@ import (
 )
 
 // This file handles the erasure of an unpublished principal. A random principal consists of random characters instead of being
-// derived from the subject, for example because it was created before the regions were linked. Other regions can connect it to
-// the person only after its region has published it as an alias (Shared.Publish). Until then it is unpublished.
+// derived from the subject (a person's id at an OpenID Connect provider), for example because it was created before the regions
+// were linked. Other regions can connect it to the person only after its region has published it as an alias of the derived
+// principal (Shared.Publish). Until then it is unpublished.
 //
 // A region may erase a random principal whose publication it has not seen. It mistakes that principal for a derived one, and so
 // stores the time of the erasure where no login of the person will look. Only a region that has the login knows its subject. So
@@ -39,7 +40,7 @@ func (s Shared) PrepareDrop(ctx context.Context, subject, principal string, at i
 	}
 
 	dropping := wire.Dropping{At: at, Unshared: true}
-	if s.Region.MayShare(builtin.Logins) != nil { // The leader of the ledger publishes the time later.
+	if s.Region.MayShare(builtin.Logins) != nil { // The directory cannot be written now. The leader of the ledger publishes the time later.
 		return dropping, nil
 	}
 

@@ -13,6 +13,10 @@ import (
 // nothing links it to the person any more, so repeating the erasure cannot reach the person's derived principal. The region
 // therefore publishes the time of such an erasure for the subject. That invalidates no principal, because another region may have
 // issued one for a later sign-in.
+//
+// A subject identifies one person at one OpenID Connect provider. A derived principal is computed from the subject, so all regions
+// compute the same one. A random principal is not. An entry is the elements of the global variable that the Directory keeps for a
+// principal.
 
 // unsharedPrefix begins an element in the variable of a derived principal. It is followed by the time of an unshared erasure, in
 // seconds since 1970.

@@ -15,6 +15,10 @@ import (
 // This file delays a first login while another region is publishing its principals, because the person may already have a
 // principal there. A region that has stopped writing delays no login, because it may be partitioned for a long time, or be new
 // and still catching up.
+//
+// A first login is a sign-in in a region that has no principal for the subject (a person's id at an OpenID Connect provider) yet.
+// To publish a principal is to make it known to the other regions. The offer is the principal that the Directory proposes: either
+// one that is derived from the subject, or a published one (an alias).
 
 // activeDuration is how long a region counts as active after this silo first hears from it, and after each of its writes.
 const activeDuration = 10 * time.Second

@@ -15,7 +15,7 @@ type Source interface {
 	LastClaims(ctx context.Context, principal string) (*wire.Claims, error)
 	// Forget drops what the source has in memory about a principal.
 	Forget(principal string)
-	// Examine is called every few seconds while the silo serves. It must not block.
+	// Examine reports health warnings. It is called every few seconds while the silo serves. It must not block.
 	Examine(*wire.Findings)
 }
 
@@ -27,13 +27,14 @@ type Cache interface {
 	Expire()
 }
 
-// Registry holds the sources of a silo, one for each issuer. The zero value and a nil Registry have no sources.
+// Registry holds the sources of a silo, one for each OpenID Connect provider. The zero value and a nil Registry have no sources.
 type Registry struct {
 	mu                sync.Mutex
 	sources           []Source
 	hasSuppliedClaims atomic.Bool
 
-	// Directory is the directory of the silo's current incarnation. It is nil if the application has no global variable.
+	// Directory gives a person the same principal in all linked regions, and belongs to the silo's current incarnation. It is nil
+	// if the application has no global variable.
 	Directory atomic.Pointer[Directory]
 }
 

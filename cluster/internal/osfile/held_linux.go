@@ -17,24 +17,24 @@ import (
 //
 // The descriptor is not wrapped in an os.File, because the garbage collector might close that.
 
-const heldPrefix = "/dev/shm/martinelli-"
+const lockPathPrefix = "/dev/shm/martinelli-"
 
-var keepsHolds atomic.Bool
+var keepLocksUntilExit atomic.Bool
 
 // KeepHolds makes this process hold each named lock until it ends, even if it is released.
-func KeepHolds() { keepsHolds.Store(true) }
+func KeepHolds() { keepLocksUntilExit.Store(true) }
 
 // Hold holds the lock with the given name until release is called or the process ends. release must be called at most once. The
 // name must never have been held before.
 func Hold(name string) (release func(), err error) {
-	path := heldPrefix + name
+	path := lockPathPrefix + name
 	fd, err := unix.Open(path, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return nil, &fs.PathError{Op: "create", Path: path, Err: err}
 	}
 
 	release = func() {
-		if keepsHolds.Load() {
+		if keepLocksUntilExit.Load() {
 			return
 		}
 
@@ -60,7 +60,7 @@ func Hold(name string) (release func(), err error) {
 // DiedHolding reports whether a process on this machine, and of this account, has ended while it held the named lock. It returns
 // true only once, because it removes the file that the process has left behind. A result of false proves nothing.
 func DiedHolding(name string) bool {
-	path := heldPrefix + name
+	path := lockPathPrefix + name
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return false

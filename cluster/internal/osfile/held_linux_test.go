@@ -39,7 +39,7 @@ func TestOnlyAKilledHolderHasDied(t *testing.T) {
 	require.NoError(t, holder.Process.Kill())
 	require.Error(t, holder.Wait())
 	require.True(t, DiedHolding(name))
-	require.NoFileExists(t, heldPrefix+name)
+	require.NoFileExists(t, lockPathPrefix+name)
 }
 
 func TestAHolderThatKeepsItsHoldsDiesWithThem(t *testing.T) {
@@ -64,7 +64,7 @@ func TestAHolderThatKeepsItsHoldsDiesWithThem(t *testing.T) {
 
 func TestNothingProvesALivingHolderDead(t *testing.T) {
 	name := rand.Text()
-	path := heldPrefix + name
+	path := lockPathPrefix + name
 	require.False(t, DiedHolding(name), "it is on another machine")
 	require.NoError(t, os.WriteFile(path, nil, 0o600))
 	require.False(t, DiedHolding(name), "it is about to lock the file")

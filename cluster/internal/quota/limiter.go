@@ -86,8 +86,8 @@ func (p *Place) leave() {
 	p.limiter.admit()
 }
 
-// Served is like Leave, for a request that has run with the given latency. waited is true if the request first had to wait for
-// its Turn, in which case more permits would not help.
+// Served is like Leave, for a request that has run with the given latency. waited is true if the request first had to wait for the
+// principal's rate limit (see Turn), in which case more permits would not help.
 func (p *Place) Served(latency time.Duration, waited bool, now time.Time) {
 	logLatency := math.Log(float64(max(latency, time.Microsecond)))
 	p.book.mu.Lock()

@@ -10,6 +10,11 @@ import (
 // silo's queues stay short, and refused requests cost the silo little, however many are sent. This file decides when a principal
 // is throttled, and contains the methods that the gateway calls for each request: Begin, Request, Answered and End. They use the
 // limits in quota.go, the permits in limiter.go and the work rate in work.go.
+//
+// Work is measured in bytes transferred, and one request counts as a Unit. A Turn says when rate-limited work may proceed, and a
+// Place is a permit to run one request. They are unrelated to a grain's turn, and to the place from which code accesses grains. The
+// resources Calls, Blocks and Readers are calls, transactions and watches, and Rate is requests per second. The Book holds the
+// accounts of all principals on a silo.
 
 const (
 	// maxPermitTime is the longest that a request keeps a permit. So slow requests still reach the principal's Rate, and fast
@@ -118,7 +123,7 @@ func (a *Account) Notified(work int64, now time.Time) Turn {
 	a.countRequest(now)
 	turn := a.charge(&a.requested, work, now)
 
-	// Under a strict Rate the request overdraws that bucket, spent[0], and its Turn waits until the debt is repaid.
+	// If Rate has an explicit limit, the request overdraws its token bucket, spent[0], and its Turn waits until the debt is repaid.
 	if limit, period := a.limits[Rate], resourceInfo[Rate].wait; limit > 0 {
 		maxDebt := time.Duration(max(a.used[Sessions], 1)) * maxDebtPerSession
 		if delay := a.spent[0].overdraw(refillTime(1, limit, period), period, maxDebt, now); delay > 0 {

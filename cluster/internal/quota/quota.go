@@ -14,6 +14,9 @@ import (
 // that are acquired and released (Take, Give), those that the ledger counts (Fits), and those that are spent and refill over time
 // (Spend). Book.mu guards all accounts. An account that holds nothing is kept while it has debts, so that opening a new session
 // does not clear them.
+//
+// An explicitly configured limit is strict. A principal without one has a guaranteed share, and beyond that borrows from spare
+// capacity that all principals have in common. A debt is an amount that was spent and has not refilled yet.
 
 // Resource is something that principals use:
 //   - Calls and Blocks are the calls and transactions that are waiting or running, and Bytes is their size.
@@ -84,8 +87,8 @@ type Book struct {
 	// Spare returns how much all principals together may borrow. For a resource that is spent, they may borrow any amount while
 	// the result is positive. It is called under Book.mu.
 	Spare func(Resource) int64
-	// Under contention, a principal may still cause at least Pace Units of work per second, and run Places requests at a time. If
-	// Pace is zero, no principal is throttled.
+	// Under contention, a principal may still cause at least Pace Units of work per second (a Unit is the work of one request), and
+	// run Places requests at a time. If Pace is zero, no principal is throttled.
 	Pace, Places int64
 	// Busy reports whether the CPUs have been overloaded since it was last called. It is called under the lock, and may be nil.
 	Busy func() bool
@@ -269,7 +272,7 @@ func (a *Account) Spend(r Resource, n int64, now time.Time) *wire.OverQuota {
 }
 
 func (a *Account) spend(r Resource, n int64, now time.Time) *wire.OverQuota {
-	overQuota := a.affords(r, n, now)
+	overQuota := a.checkSpend(r, n, now)
 	if overQuota == nil {
 		a.addDebt(r, n, now)
 	}
@@ -280,10 +283,10 @@ func (a *Account) spend(r Resource, n int64, now time.Time) *wire.OverQuota {
 func (a *Account) Affords(r Resource, n int64, now time.Time) *wire.OverQuota {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
-	return a.affords(r, n, now)
+	return a.checkSpend(r, n, now)
 }
 
-func (a *Account) affords(r Resource, n int64, now time.Time) *wire.OverQuota {
+func (a *Account) checkSpend(r Resource, n int64, now time.Time) *wire.OverQuota {
 	cost := a.cost(r, n)
 	trial := a.spent[r-Rate]
 	if cost == 0 {
@@ -356,7 +359,7 @@ func (a *Account) Limit(r Resource) int64 {
 	return max(a.limits[r], 0)
 }
 
-// Tokens returns a channel of capacity n, which all sessions of the principal share. n must be the same in each call.
+// Tokens returns a semaphore: a channel of capacity n, which all sessions of the principal share. n must be the same in each call.
 func (a *Account) Tokens(n int) chan struct{} {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()

@@ -16,14 +16,16 @@ type AccountsOrder struct {
 	Delete bool `json:"delete,omitempty"`
 }
 
-// DeletedAccounts mirrors cluster.DeletedAccounts, which documents the fields.
+// DeletedAccounts lists the deleted accounts that are not erased yet. Count is their total, Accounts has the oldest, and
+// Unconfirmed names the linked regions that have yet to confirm an erasure.
 type DeletedAccounts struct {
 	Count       int              `json:"count"`
 	Accounts    []DeletedAccount `json:"accounts"`
 	Unconfirmed []string         `json:"unconfirmed,omitempty"`
 }
 
-// DeletedAccount mirrors cluster.DeletedAccount, which documents the fields.
+// DeletedAccount is an account that awaits its erasure. Due is the earliest time of its batch, Urgent means that an administrator
+// is waiting for it, and Obstacle is the error of the last attempt.
 type DeletedAccount struct {
 	Principal string    `json:"principal"`
 	Deleted   time.Time `json:"deleted"`

@@ -19,7 +19,7 @@ import (
 	txnhost "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Backup reads the records of a backup from its files, in memory that does not grow with their number.
+// Backup reads the records (stored values as JSON) of a backup from its files, in memory that does not grow with their number.
 type Backup struct {
 	Catalog  *Catalog
 	Manifest *backup.Manifest
@@ -41,6 +41,7 @@ func OpenBackup(dir string) (_ *Backup, err error) {
 
 	b.Manifest = b.chain.Manifest
 	err = b.eachState(func(w commit.Write) bool {
+		// HomeOf recognizes the write that records that a kind is stored outside of the ledger.
 		if kind, elsewhere := txnhost.HomeOf(w); elsewhere {
 			b.Elsewhere = append(b.Elsewhere, kind)
 		} else if w.Key.Grain.Kind() == builds.Key.Grain.Kind() {

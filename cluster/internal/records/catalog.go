@@ -15,6 +15,9 @@ import (
 
 // This file builds a catalog from the schemas that the cluster remembers (package builds). The catalog finds a kind or a state by
 // the name that an administrator types. It also has a type for each version of each part, which converts values to JSON.
+//
+// A kind is a declared type of grain, variable or saga. A part is what a kind stores under one name or number: a state, a journal,
+// the arguments of a method, or a variable's value. To put a value is to replace it, as an administrator does.
 
 // Catalog holds the kinds that store data. It is read-only, and safe for concurrent use.
 type Catalog struct{ kinds map[string]*Kind }
@@ -95,8 +98,8 @@ func NewKind(schemas ...schema.Kind) *Kind {
 // observerRef is the type that JSON shows as null. Under another name it is a struct like any other.
 const observerRef, plainObserverRef = "github.com/martinelli-go/martinelli/grains/wire.ObserverRef", "observer"
 
-// withHiddenFields returns a copy of the types whose JSON omits nothing. Otherwise a value would lose its hidden data when it is
-// read and put back.
+// withHiddenFields returns a copy of the types whose JSON omits nothing, not even fields with the tag json:"-". Otherwise a value
+// would lose its hidden data when it is read and put back.
 func withHiddenFields(types map[string]wire.TypeSchema) map[string]wire.TypeSchema {
 	plain := func(name string) string {
 		if name == observerRef {

@@ -15,21 +15,22 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file writes the changes that a put makes to a variable. Each change is measured before the first write, so that a change
-// that can never be written is refused while the variable is still untouched. If the changes do not fit into one write, the batch
-// is halved until it fits.
+// This file writes the changes that a put (an administrator's replacement of a stored value) makes to a variable. Each change is
+// measured before the first write, so that a change that can never be written is refused while the variable is still untouched. If
+// the changes do not fit into one write, the batch is halved until it fits.
 
 // Correction is the outcome of putting a variable, together with the changes to write.
 type Correction struct {
 	Outcome Outcome
-	Tag     string // the variable's tag before the put
+	Tag     string // a hash of the variable's value before the put, like an ETag
 	changes []change
 }
 
 // Writes reports whether the variable is to be changed.
 func (c Correction) Writes() bool { return len(c.changes) > 0 }
 
-// Entries returns the index of the record of each change, if the correction is from JudgeEntries.
+// Entries returns the index of the record of each change, if the correction is from JudgeEntries, which compares single entries of
+// a map or a set.
 func (c Correction) Entries() (all []int) {
 	for _, ch := range c.changes {
 		all = append(all, ch.entry)
@@ -70,9 +71,9 @@ func (c *change) narrowToChangedFields(stored string) {
 	}
 }
 
-// gatherUpdates moves the updates after the other additions and replacements and before the removals, because they need writes of
+// sortByOperation moves the updates after the other additions and replacements and before the removals, because they need writes of
 // their own.
-func gatherUpdates(changes []change) {
+func sortByOperation(changes []change) {
 	rank := func(c change) int {
 		switch {
 		case c.removes:
@@ -144,7 +145,7 @@ func (h *Hosted) Correct(ctx context.Context, key string, c Correction) (written
 		}
 
 		switch problem := front.Explain(err); {
-		case problem.Fate != front.NotRun:
+		case problem.Fate != front.NotRun: // the write has run, or may have
 			return written, tried, err
 		case errors.Is(err, wire.ErrTooLarge) && tried-written > 1: // the sizes leave out what the CRDT adds to each change
 			maxBytes = size/2 - 1

@@ -15,8 +15,8 @@ import (
 )
 
 // This file treats each entry of a map, and each element of a set, as a record of its own. Such a record has the kind and the key
-// of its variable. Its value is {"key": …, "value": …} for a map, and {"value": …} for a set. Its tag covers only that one value,
-// so an import leaves the application's changes to other entries alone.
+// of its variable. Its value is {"key": …, "value": …} for a map, and {"value": …} for a set. Its tag (a hash of the value, like an
+// ETag) covers only that one value, so an import leaves the application's changes to other entries alone.
 //
 // The value is always an object. A silo whose release predates entries expects an array for a map or a set, so it refuses the
 // record.
@@ -115,10 +115,11 @@ func (k *Kind) Entries(r Record) (all []Record, err error) {
 // entry is the record of an entry, as the change that would store it.
 type entry struct {
 	change
-	missing string // see Encoded.Lacks
+	missing string // the fields that the JSON omits: see Encoded.Lacks
 }
 
-// readEntry is like readContents, for the record of one entry.
+// readEntry is like readContents, for the record of one entry. It also accepts the special tags Absent (nothing was stored) and
+// Doubted (an earlier put is in doubt).
 func (k *Kind) readEntry(inputType, varType *transcode.Type, r Record) (e entry, err error) {
 	if _, err := k.entriesType(); err != nil {
 		return e, err
@@ -158,14 +159,16 @@ func (k *Kind) readEntry(inputType, varType *transcode.Type, r Record) (e entry,
 
 var errElement = errors.New(`an entry of a set is {"value": …}`)
 
-// JudgeEntries is like Judge, for entries of one variable. It returns a result for each entry. The correction has one change for
-// each entry that is created or replaced. Only the stored values that the entries refer to are converted to JSON.
+// JudgeEntries compares some entries of one variable with its state, as Judge does for a whole variable. rule determines which
+// stored values they may replace. It returns a result for each entry. The correction (the changes to write) has one change for each
+// entry that is created or replaced. Only the stored values that the entries refer to are converted to JSON.
 func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []Done, c Correction, err error) {
 	varType, err := h.entriesType()
 	if err != nil {
 		return nil, c, err
 	}
 
+	// Through makes the type pass the variable's values through the application's codec, which migrates them.
 	varType = varType.Through(h.values)
 	encodedEntries, err := decodeEntries(varType, state)
 	if err != nil {
@@ -190,12 +193,12 @@ func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []
 		}
 	}
 
-	gatherUpdates(c.changes)
+	sortByOperation(c.changes)
 	return all, c, nil
 }
 
-// JudgeRemoval returns the correction that removes an entry. It is empty, and the outcome is Kept, unless the entry's tag matches
-// the stored value.
+// JudgeRemoval returns the correction that removes an entry. It is empty, and the outcome is Kept (not replaced), unless the
+// entry's tag matches the stored value.
 func (h *Hosted) JudgeRemoval(r Record, state []byte) (c Correction, err error) {
 	checked, err := h.Encode(r)
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file has the messages of an erasure, which the administrator's process sends to the silos. doc.go explains the steps.
+// This file has the messages of an erasure, which permanently removes keys from all silos and their files. The administrator's
+// process sends them to the silos. doc.go explains the steps.
 
 // MostErased is the maximum number of keys in one erasure.
 const MostErased = 256
@@ -39,7 +40,7 @@ type Found struct {
 	Number uint32 `json:"number"`
 }
 
-// Grain names a grain, a run or a variable.
+// Grain names a grain, a saga's run or a variable.
 type Grain struct {
 	Kind string `json:"kind"`
 	Key  []byte `json:"key"`
@@ -54,8 +55,8 @@ const (
 	StepCheck   EraseStep = "check"   // the silo that serves a grain reports whether it would delete it
 	StepFind    EraseStep = "find"    // a replica of each ledger lists the records, because schemas may lack some
 	StepDelete  EraseStep = "delete"  // the silo that serves the grain deletes it
-	StepSweep   EraseStep = "sweep"   // any silo removes the grains from the records of silos
-	StepPurge   EraseStep = "purge"   // each silo replaces its files
+	StepSweep   EraseStep = "sweep"   // any silo removes the grains from the silos' own system records
+	StepPurge   EraseStep = "purge"   // each silo rewrites its files without the deleted data
 	StepRegions EraseStep = "regions" // if the sweep has named other regions, any silo reports which of them have confirmed
 	StepLogins  EraseStep = "logins"  // each silo of another region drops the erased logins; release 0.4 runs a survey instead
 )
@@ -94,7 +95,9 @@ func SameStamps(a, b map[string]Erased) bool {
 	return maps.EqualFunc(a, b, func(a, b Erased) bool { return a.Stamp == b.Stamp })
 }
 
-// OtherRegions mirrors cluster.RegionErasure, which documents the fields.
+// OtherRegions is the state of an erasure in other regions, as in cluster.RegionErasure. Global is true if a key belonged to a
+// variable that regions share. Unconfirmed lists the Linked regions that have yet to confirm the erasure, which does not reach the
+// Removed ones.
 type OtherRegions struct {
 	Global      bool     `json:"global"`
 	Linked      []string `json:"linked,omitempty"`
@@ -121,6 +124,7 @@ func (c *Catalog) Erasable(name string) (*Kind, error) {
 // IsUnfinished reports whether the record of a run has steps or compensations left to run, or a result that its parent has yet to
 // collect.
 func IsUnfinished(run []byte) (unfinished bool) {
+	// In the message SagaRecord of package txn, field 1 is the phase, and field 36 is the parent.
 	_ = wire.EachField(run, func(f wire.Field) error { // nothing drives a run that cannot be read
 		if n, _ := f.Raw(); f.Number == 1 {
 			unfinished = txn.Phase(n) == txn.Running || txn.Phase(n) == txn.Compensating

@@ -17,10 +17,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file is the reader's side of a feed, for package cluster. Each call of Next does one of three things. It takes the next
-// cut of all ledgers (advance, feed_cut.go), copies a page of a kind that the reader lacks (copyPage), or reads again the writes
-// that did not fit into the last batch (readAgain). If no silo has the changes after the reader's position, the feed copies all
-// kinds from scratch.
+// This file is the reader's side of a feed (change data capture), for package cluster. Each call of Next does one of three things.
+// It takes the next cut of all ledgers (advance, feed_cut.go), copies a page of a kind that the reader lacks (copyPage), or reads
+// again the writes that did not fit into the last batch (readAgain). If no silo has the changes after the reader's position, the
+// feed copies all kinds from scratch.
+//
+// A cut is a consistent cut: a point in each ledger's log, such that each transaction is entirely before it or entirely after it.
 
 // ErrPosition means that a string is not a valid position of a feed.
 var ErrPosition = errors.New("no feed has issued this position: start without a position")
@@ -34,7 +36,9 @@ type Change struct {
 	Records   []Record
 }
 
-// Batch mirrors cluster.FeedBatch, which documents the fields.
+// Batch is one step of a feed, as in cluster.FeedBatch. The reader deletes its rows of the kinds in Drop, for the reason Why, and
+// then applies Changes. Position is set once the reader's copy is consistent. The copy then has everything that was committed
+// before AsOf.
 type Batch struct {
 	Drop     []string
 	Why      string
@@ -60,7 +64,7 @@ type position struct {
 // A batch has only values that were read during its call of Next, because older ones may have been erased since.
 type Feed struct {
 	Catalog  *Catalog
-	Provided []string
+	Provided []string // the kinds whose states a provider other than the ledger stores
 
 	ask      Ask
 	selected []string // empty means all kinds
@@ -127,10 +131,10 @@ func (f *Feed) Kinds() []*Kind {
 
 // Next returns the next batch. After an error it may be called again.
 func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
-	fresh := math.MaxInt // how many of the writes this call has read
+	freshWrites := math.MaxInt // how many of the writes this call has read
 	switch {
 	case len(f.writes) > 0:
-		fresh, err = f.readAgain(ctx)
+		freshWrites, err = f.readAgain(ctx)
 		// Pages are copied for copyTime, and then the feed takes a cut. If the reader has yet to be told to drop its rows
 		// (dropReason), the cut comes first.
 	case f.dropReason == "" && len(f.pages) > 0 && (f.copyUntil.IsZero() || time.Now().Before(f.copyUntil)):
@@ -154,7 +158,7 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 		return Batch{}, err
 	}
 
-	for bytesLeft := FeedPage; bytesLeft > 0 && len(f.writes) > 0 && len(b.Changes) < fresh; f.writes = f.writes[1:] {
+	for bytesLeft := FeedPage; bytesLeft > 0 && len(f.writes) > 0 && len(b.Changes) < freshWrites; f.writes = f.writes[1:] {
 		w := f.writes[0]
 		c := Change{Kind: w.Kind, Key: string(w.Key), Place: w.Number}
 		if !w.Deleted {

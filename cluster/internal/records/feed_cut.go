@@ -11,10 +11,10 @@ import (
 // them, then a commit record (StageConcluded), and then an apply step (StageFinished) for each prepare, which applies its
 // writes. All its steps have the same Step.Block.
 //
-// Ledgers have no common order, and are read at different times. So a feed reads all of them twice. The first round determines
-// the minimum extent of the cut. The second round includes all causal dependencies of the first, and the end of every prepare
-// among them. The cut then grows until it is causally closed: it includes the commit record of each apply step, and the prepares of
-// each commit record.
+// Ledgers have no common order, and are read at different times. So a feed (change data capture) reads all of them twice. The first
+// round determines the minimum extent of the cut. The second round includes all causal dependencies of the first, and the end of
+// every prepare among them. The cut then grows until it is causally closed: it includes the commit record of each apply step, and
+// the prepares of each commit record.
 //
 // A transaction belongs to the cut that includes its commit record. Its apply steps may lie beyond that cut. They are delivered
 // early, which preserves the order of writes to each state, because nothing else writes a state between a prepare and its apply

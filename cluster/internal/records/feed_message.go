@@ -5,6 +5,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the messages of a feed (change data capture). A point is a position in a ledger's log, with a hash of the log up to
+// that position. A transaction that spans ledgers is prepared during the first phase of its two-phase commit.
+
 // FeedOp is what a [FeedRequest] asks for.
 type FeedOp string
 
@@ -38,7 +41,7 @@ type FeedReply struct {
 	// Lost reports whether the replica lacks the entries after the requested point, or has a different history.
 	Lost bool
 
-	Provided []string // the kinds whose saved states another provider keeps
+	Provided []string // the kinds whose states a provider other than the ledger stores
 
 	Entries []Entry      // only those that concern the reader
 	Reached commit.Point // where the next read continues
@@ -55,7 +58,7 @@ type Entry struct {
 	Schemas bool `json:",omitempty"` // the answer to FeedSchemas may have changed
 }
 
-// Step is the JSON form of a commit.TrailStep.
+// Step is one transaction, or one phase of a two-phase commit, in a log entry. It is the JSON form of a commit.TrailStep.
 type Step struct {
 	Stage  commit.Stage `json:",omitempty"`
 	Block  []byte       `json:",omitempty"` // the hash that identifies a transaction that spans ledgers

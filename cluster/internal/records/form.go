@@ -22,7 +22,7 @@ type FormColumn struct {
 	HasWords bool `json:"hasWords,omitempty"`
 	// Example is a value with one element, if the column is a slice or a pointer to a struct.
 	Example json.RawMessage `json:"example,omitempty"`
-	// Constants are the choices of a picker. Only a schema from generated code has them.
+	// Constants are the choices of a drop-down list. Only a schema from generated code has them.
 	Constants []wire.Constant `json:"constants,omitempty"`
 }
 
@@ -58,7 +58,7 @@ func RowOf(types ...*transcode.Type) Form {
 	return f
 }
 
-// Type returns the current type of the part.
+// Type returns the current type of the part, which is one of the things that a kind stores, such as a state.
 func (p *Part) Type() *transcode.Type { return p.types[p.Version()] }
 
 // Value returns the value of a variable, the element of a view, or the data of a saga. It is nil for a grain.

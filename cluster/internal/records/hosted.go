@@ -19,6 +19,10 @@ import (
 // This file runs on a silo, and does the work that needs the application's types: it converts and renders variables, reads views
 // and queries, and puts variables. It goes through package front, as the API does. For a put, Judge computes the difference
 // between the record and the variable's state, and Correct (correction.go) writes that difference.
+//
+// To put a record (a stored value as JSON) is to store it in place of the current value. A tag is a hash of a stored value, like an
+// ETag. Type.Through returns a type that first passes each of a variable's values to the function Recode, which is normally the
+// application's codec.
 
 // Hosted is a variable or a view as a silo's own build defines it. It performs the administrative operations that need the
 // application's code.
@@ -75,8 +79,8 @@ func (h *Hosted) Convert(states ...[]byte) (rendered []byte, problem string, err
 }
 
 // Judge compares a record with the state of its variable. It parses both into the type contents (variable.go) in the current
-// version, and lets the Rule (put.go) decide by their tags. If the record is to be stored, the correction has the changes that
-// turn the state into the record.
+// version, and lets the Rule (put.go) decide by their tags. If the record is to be stored, the returned Correction has the changes
+// that turn the state into the record.
 func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err error) {
 	e, err := h.Encode(r)
 	if err != nil {
@@ -122,7 +126,7 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 		err = h.measure(varType, ch)
 	}
 
-	gatherUpdates(c.changes)
+	sortByOperation(c.changes)
 	return c, err
 }
 
@@ -151,7 +155,7 @@ func (h *Hosted) omitsDataOfValue(stored []byte) bool {
 		return false
 	}
 
-	stored = wire.UpTo(stored, h.Version())
+	stored = wire.UpTo(stored, h.Version()) // drops the data of later versions
 	if _, err := h.values.Recode(stored); err != nil {
 		return true
 	}
@@ -217,7 +221,7 @@ func (h *Hosted) Watch(ctx context.Context, build wire.Build, key string, query 
 }
 
 // follow is the front.Data.Follow of Rows and Watch. It follows the silo's copy of the view for the requested build
-// (wire.WithBuild), whose elements stay encoded.
+// (wire.WithBuild), whose elements stay encoded. A change has the added (Born) and the removed (Died) elements.
 func (h *Hosted) follow(ctx context.Context, name string, changed func(front.Change) bool) error {
 	view, key := wire.SplitGroup(name)
 	followed, err := h.data.Engine.Follow(ctx, view)

@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file walks the JSON of a value along its type, for two purposes: to sort the entries of maps, so that equal values
-// have equal JSON, and to find the fields that a put leaves out. A child of a value is a member of an object, or an element of an
-// array.
+// This file walks the JSON of a value along its type, for two purposes: to sort the entries of maps, so that equal values have
+// equal JSON, and to find the fields that an administrator's replacement value leaves out. A child of a value is a member of an
+// object, or an element of an array.
 
 // eachChild calls visit with each member or element of value, which must be valid JSON. An element has no name. eachChild returns
 // false if the value has neither members nor elements.

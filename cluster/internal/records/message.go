@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the messages by which administrators read and replace stored data. A Record is one stored value as JSON, and its
+// tag is a hash of that value, like an ETag. To put a record is to store it in place of the current value. An entry is a key of a
+// map with its value, or an element of a set. A durable state is a grains.State or a journal, which a provider may store instead of
+// the ledger. A feed is change data capture.
+
 // Request is the JSON request of link.ServiceRecords. With no field set, it asks for the schemas. Keys travel as bytes, because
 // they need not be UTF-8.
 type Request struct {

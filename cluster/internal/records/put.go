@@ -9,16 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file decides the outcome for a record that an administrator puts. Encode checks the record against the schema and encodes
-// it. Rule.Judge then compares it with the stored value: a record replaces only a value that matches its tag, unless the Rule
-// allows more. The silo performs the write (cluster/silo/internal/operations).
+// This file decides the outcome for a record that an administrator puts: a value as JSON that is to replace the stored one. Encode
+// checks the record against the schema and encodes it. Rule.Judge then compares it with the stored value: a record replaces only a
+// value that matches its tag (a hash of the value that was read, like an ETag), unless the Rule allows more. The silo performs the
+// write (cluster/silo/internal/operations).
 
 // MostJSON is the maximum size of one value's JSON, in bytes. Silos limit the size of its encoding.
 const MostJSON = 64 << 20
 
 // Encoded is a record as it would be stored.
 type Encoded struct {
-	Part  *Part
+	Part  *Part  // the state, or the variable's value, that it replaces
 	Value []byte // nil for a variable
 	// Lacks lists the fields that the JSON omits, which are zero in Value. It is empty if the JSON is complete.
 	Lacks string
@@ -158,7 +159,7 @@ func (r Rule) outcomeFor(e Encoded, readTag, storedTag string, same bool) (Outco
 	return Replaced, nil
 }
 
-// equalValues reports whether two encodings represent the same value.
+// equalValues reports whether two encodings represent the same value, in the same version as the current build reads them (asRead).
 func (p *Part) equalValues(a, b []byte) bool {
 	renderedA, errA := p.toJSON(a)
 	renderedB, errB := p.toJSON(b)

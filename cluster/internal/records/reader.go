@@ -15,7 +15,8 @@ import (
 // errors.
 type Ask func(ctx context.Context, operation, subject, first string, r Request) (Reply, error)
 
-// Reader lists stored values and renders them as JSON, for an administrator or for the dashboard.
+// Reader lists stored values and renders them as JSON, for an administrator or for the dashboard. Catalog.Show renders the stored
+// bytes. A Show request asks a silo for JSON that needs the application's code.
 type Reader struct {
 	Catalog *Catalog
 	Ledgers int // not counting ledger 0
@@ -145,6 +146,7 @@ func (d Reader) Pending(ctx context.Context, k *Kind, key string) (all []Pending
 		if i < len(reminders) {
 			p.ID = reminders[i].ID
 			p.Delayed = reminders[i].IsDelayed()
+			// A postponed call stores its number of failures as a negative Tries.
 			p.Failed = int64(max(-reminders[i].Schedule.Tries, 0))
 		}
 		all = append(all, p)

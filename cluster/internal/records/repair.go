@@ -9,7 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// This file encodes the JSON with which an administrator repairs a paused run. The run's grain checks and stores the result.
+// This file encodes the JSON with which an administrator repairs a paused run of a saga. The run's grain checks and stores the
+// result.
 
 // EncodeRepair encodes the new data of a run, or the new value of a signal if signal is not empty. The JSON has the version in
 // which Get returns the value that it replaces.
@@ -60,6 +61,7 @@ func (d Reader) EncodeRepair(ctx context.Context, saga, id, signal string, value
 func valueInRun(run []byte, signal string) (value []byte, found bool) {
 	found = signal == "" && len(run) > 0 // Empty data is stored without a field.
 
+	// In the message SagaRecord of package txn, field 12 is the data, and field 13 is a signal.
 	_ = wire.EachField(run, func(f wire.Field) error { // The run's grain reports a record that cannot be read.
 		if _, b := f.Raw(); f.Number == 12 && signal == "" {
 			value = b

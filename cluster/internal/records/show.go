@@ -18,6 +18,9 @@ import (
 // This file turns one stored record of a grain or a saga into Records with JSON values: a state, the events of a segment of
 // a journal, reminders and durable calls, or the run of a saga. Readers, feeds and backups all use Catalog.Show. A value
 // that cannot be rendered becomes a Record with a Problem and the stored bytes.
+//
+// A Part is what a kind stores under one name or number, such as a state, with a type for each of its versions. A tag is a hash of
+// a stored value, like an ETag.
 
 // The numbers of the states of a saga's grains. A grain has either a run, or the queue of a rate or concurrency limit.
 const RunState, LimiterState = 1, 2
@@ -91,8 +94,8 @@ func unknownRecord(r Record, state string, stored []byte) []Record {
 	return []Record{r.withValue(nil, errNoSchema, stored)}
 }
 
-// asRead returns what the current build reads of a stored value. After a rollback, that leaves out the layers of versions that
-// are newer than the current build's.
+// asRead returns what the current build reads of a stored value. After a rollback, that leaves out the data that a value has for
+// versions that are newer than the current build's (wire.UpTo).
 func (p *Part) asRead(value []byte) []byte {
 	if p == nil {
 		return value
@@ -199,7 +202,7 @@ func (c *Catalog) renderReminders(r Record, stored []byte) (all []Record) {
 			v.ToKey = exactText(reminder.To.Key())
 		}
 
-		if reminder.Post {
+		if reminder.Post { // it is a durable call
 			r.State, v.Name = reminder.SplitName()
 			r.Is, v.Tries = IsCall, 0 // a postponed call stores its failure count in Tries
 			v.Arguments, err = c.partOf(targetKind, func(p *Part) bool {

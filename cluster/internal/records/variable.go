@@ -14,8 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file renders variables as JSON, through package front. For a put, it parses the JSON of a set, a map or a register into the
-// type contents, and lists the changes that turn the current contents into the new ones (see Hosted.Judge).
+// This file renders variables as JSON, through package front. For a put (an administrator's replacement of the value), it parses
+// the JSON of a set, a map or a register into the type contents, and lists the changes that turn the current contents into the new
+// ones (see Hosted.Judge).
 
 // ShowVariable returns the record of a variable, given the states of its replicas. Only a silo can convert migrated values. So
 // all values are rendered in the latest version that every one of them has.
@@ -61,8 +62,9 @@ func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) 
 
 func isValue(p *Part) bool { return p.Is == wire.IsValue }
 
-// renderVariable renders all values in the oldest of their versions. It tries the current version first, records the version of each
-// value along the way, and starts again if a value is older.
+// renderVariable renders all values in the oldest of their versions. It tries the current version first, records the version of
+// each value along the way, and starts again if a value is older. Type.Through returns a type that passes each stored value to
+// Recode.
 func (p *Part) renderVariable(states [][]byte) (rendered []byte, version uint32, err error) {
 	if p == nil {
 		return nil, 0, errNoSchema
@@ -94,7 +96,8 @@ func (p *Part) withVariable(r Record, rendered []byte, version uint32) Record {
 	return r
 }
 
-// variableTag hashes the JSON, because replicas with the same JSON may have different states.
+// variableTag returns the tag of a variable, which works like an ETag. It hashes the JSON, because replicas with the same JSON may
+// have different states.
 func variableTag(rendered []byte) string {
 	if string(rendered) == "[]" || string(rendered) == "null" {
 		return Absent
@@ -111,7 +114,7 @@ func (p *Part) canBePut() bool {
 // multi-value register, is a key without a value. A register has its value under "".
 type contents struct {
 	entries map[string]string
-	missing string // see Encoded.Lacks
+	missing string // the fields that the JSON omits: see Encoded.Lacks
 }
 
 // readContents parses the JSON of a variable as inputType, and returns it in the JSON form of varType.
@@ -188,8 +191,8 @@ func splitEntry(path string, json []byte) (key, value []byte, err error) {
 
 var errOneValue = errors.New("a write of a register leaves exactly one value: give one")
 
-// difference returns the changes that turn c into target. It does not touch unchanged entries. Removals come last, so a
-// correction that stops halfway has lost nothing.
+// difference returns the changes that turn c into target. It does not touch unchanged entries. Removals come last, so a put that
+// stops halfway has lost nothing.
 func (c contents) difference(lattice string, target contents) (all []change, _ error) {
 	if lattice == "Register" || lattice == "MVRegister" {
 		if len(target.entries) != 1 {

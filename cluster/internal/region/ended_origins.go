@@ -8,7 +8,8 @@ import (
 )
 
 // This file finds entries that will never arrive, so that a read whose session token includes such an entry fails instead of
-// waiting.
+// waiting. An entry is the changes that one transaction has made to the variables that regions share. An origin is a region between
+// two restores, and numbers its entries. A region's version vector (Has) holds the last number that it has applied of each origin.
 //
 // A region's sources are its own origin, and the origins of the clusters that it receives entries from. For a region, an origin
 // has ended if the region knows that origin and it is not a source: its cluster was restored, replaced or removed. Each region
@@ -19,9 +20,9 @@ import (
 // Reports may be old. But a report from before an origin began cannot name that origin, so the writes of a cluster that this
 // region has had no contact with never count as lost. A region of an earlier release reports nothing, and so keeps tokens waiting.
 
-// A report travels at the end of Import.Purged, as serials (commit.Serial, the id of an entry) with the number 0. Their field Era
-// has one of these type codes, for a source or for an ended origin. Such a serial covers no entry, so all releases store it in
-// commit.LinkedRegion, with the vector, and are not affected by it.
+// A report travels at the end of Import.Purged (a vector that otherwise lists completed erasures), as serials (commit.Serial, the
+// id of an entry) with the number 0. Their field Era has one of these type codes, for a source or for an ended origin. Such a
+// serial covers no entry, so all releases store it in commit.LinkedRegion, with the vector, and are not affected by it.
 const codeSource, codeEnded = 1, 2
 
 // sourcesOf returns the sources of a region. For a linked region that it has had no contact with, it returns a placeholder origin.
@@ -44,9 +45,9 @@ func reportedOrigins(other commit.LinkedRegion, code uint64) (all []crdt.Actor) 
 	return all
 }
 
-// reportEnded adds the report of a region to a batch, if any origin has ended. It also replaces the sender's vector, which must
-// be from the same moment. A ledger that is joining (merging) the states of a transfer reports nothing, because its vector does
-// not include them yet.
+// reportEnded adds the report of a region to a batch, if any origin has ended. It also replaces the sender's vector, which must be
+// from the same moment. A ledger that is joining (merging) the states of a state transfer reports nothing, because its vector does
+// not include them yet. Serves is then false. rec.Met has the origins that the region has ever been linked to.
 func (rec Record) reportEnded(r *commit.Region, batch *commit.Import) {
 	sources, ended := sourcesOf(r), slices.Clone(rec.Met)
 	for _, o := range r.Origins {

@@ -14,6 +14,10 @@ import (
 //
 // A region that already serves never stops for this reason. A region also sends while it waits, so two regions that wait for each
 // other do not deadlock.
+//
+// Global variables are those that regions share. A frame is one message from another region, and carries that region's version
+// vector (Has). A refusal is an error that the other region sends instead. Of a link's Status, Heard means that a frame has
+// arrived, and Answered that a frame, a refusal or an announcement has. The host is the silo's code that does the I/O.
 
 // AnswerTime is how long a new or restored region waits for the first answer of another region.
 const AnswerTime = 5 * time.Second
@@ -29,7 +33,7 @@ type Joining struct {
 	Serves bool `json:"serves,omitempty"`
 	// Answers has the regions that have answered.
 	Answers []Answer `json:"answers,omitempty"`
-	// Era is the ledger's epoch at the last [Record.Review]. It is not updated under a leader whose build has no global
+	// Era is the ledger's restore epoch at the last [Record.Review]. It is not updated under a leader whose build has no global
 	// variables.
 	Era uint64 `json:"era,omitempty"`
 }

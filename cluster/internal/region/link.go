@@ -13,6 +13,14 @@ import (
 // input, and then always advance. A link opens a stream, reads frames into a queue, and proposes them to its ledger, one proposal
 // at a time. After an error it closes the stream, keeps the error in the field pause, and opens a new stream later. If the
 // sender's log has lost entries that the receiver needs, and their number stops falling, the next stream requests a state transfer.
+//
+// An entry is the changes that one transaction has made to global variables (those that regions share). A vector is a version
+// vector of entries. Has is the vector of what a region has applied. A frame carries a batch (commit.Import) of entries, or one
+// chunk of a state transfer. A state transfer sends the states of all global variables in chunks (Piece), in the order of their
+// tags (the hashes of their names). The ledger stages the chunks (Region.Stage). Once it has all of them (Stage.Whole), it merges
+// them, and Region.Serves is false meanwhile. A repair is a state transfer that fetches lost data (repair.go). A refusal is a
+// commit.LinkError, and pauses the link. Its cause LinkGap means that a message was lost, LinkTrimmed that the sender's log lacks
+// needed entries, and LinkStranger that the other end is not the expected region.
 
 const (
 	// silenceTimeout is how long a stream may go without a frame before it is closed. transferSilenceTimeout applies to state
@@ -327,7 +335,7 @@ func (l *link) withoutKnown(batch commit.Import) commit.Import {
 		return true
 	})
 
-	// The remaining entries depend on the removed ones.
+	// The remaining entries depend on the removed ones. After lists the dependencies of a batch.
 	batch.After = batch.After.With(known...)
 	redact := func(changes []commit.GlobalChange) {
 		for i, c := range changes {
@@ -362,6 +370,7 @@ func (l *link) isWorthProposing(batch commit.Import) bool {
 		return true
 	}
 
+	// Otherwise the frame is only worth proposing if the sender's vector, or its list of completed erasures (Purged), has changed.
 	return m.now-l.proposedAt >= reportInterval && !(slices.Equal(batch.Has, known.Has) && slices.Equal(batch.Purged, known.Purged))
 }
 

@@ -9,10 +9,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has the state machine that the leader of ledger 0 runs to pull from all other regions. The host gives Step one
-// input at a time, and carries out the effects that it returns. Each step reads from the ledger which regions there are,
-// passes the input to its link (link.go), and lets all links advance. It also proposes commit.Tidy, by which the ledger
-// trims its log.
+// This file has the state machine that the leader of ledger 0 runs to pull from all other regions. The host, which does the I/O,
+// gives Step one input at a time, and carries out the effects that it returns. Each step reads from the ledger which regions there
+// are, passes the input to its link (link.go), and lets all links advance. It also proposes commit.Tidy, by which the ledger trims
+// its log.
+//
+// Regions replicate entries: the changes that one transaction has made to the variables that they share. A stream is one request to
+// another region, and the frames that answer it. A region that needs entries which have left the sender's log gets a state transfer
+// instead: the states of all shared variables, in the order of their tags (the hashes of their names). The ledger stages a transfer
+// (Region.Stage) until it is complete, and then joins (merges) it.
 
 // TickEvery is how often the host gives [Links] a [Tick].
 const TickEvery = 200 * time.Millisecond
@@ -96,7 +101,7 @@ type Links struct {
 	region commit.Region
 	out    []Effect
 
-	repair Repair // of the Record, as of the last tick
+	repair Repair // what the region knows of lost data (repair.go), as of the last tick
 
 	tidyProposalID uint64        // the proposal id of the Tidy in flight
 	tidyAt         time.Duration // no Tidy is proposed before this time
@@ -151,7 +156,7 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 // isTimeToTrim reports whether a Tidy should remove entries that all regions have. After a long partition the log needs thousands
 // of Tidy commands, and no transaction commits during one. So at most one is proposed per tick, and none while another region is
 // still catching up. In the meantime, each transaction and each confirmation (another region's report of its vector) trims more
-// than it adds.
+// than it adds. Untidy reports whether the ledger has any maintenance work to do.
 func (m *Links) isTimeToTrim(in Input) bool {
 	_, ticked := in.(Tick)
 	return ticked && m.now-m.confirmedAt >= 2*reportInterval && m.region.Untidy()

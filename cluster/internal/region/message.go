@@ -6,6 +6,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A link carries changes from one region to another. Normally those are entries from the sender's log, each with the changes of one
+// transaction. If needed entries have left the log (commit.LinkTrimmed), it carries a state transfer instead: the states of all
+// shared variables, in chunks.
+
 // A link has two messages. The host carries them as bytes, and refuses longer ones before it reads them.
 const (
 	// MaxRequest bounds the request that opens a stream, in bytes.

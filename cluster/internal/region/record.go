@@ -24,7 +24,8 @@ type Record struct {
 	Joining *Joining `json:"joining,omitempty"`
 	// Repair tracks the loss of replicas: see repair.go.
 	Repair Repair `json:"repair,omitzero"`
-	// Met has the origins of the clusters that this region has been linked to, oldest first: see ended_origins.go.
+	// Met has the origins (the ids under which regions number their writes) of the clusters that this region has been linked to,
+	// oldest first: see ended_origins.go.
 	Met []crdt.Actor `json:"met,omitempty"`
 }
 
@@ -54,11 +55,12 @@ type Facts struct {
 	// Replicas is the smallest number of replicas that a global variable is declared with.
 	Replicas int
 	Region   commit.Region
-	Era      uint64 // the ledger's epoch
+	Era      uint64 // the ledger's restore epoch
 	Pos      uint64 // the ledger's position
 }
 
-// Review returns the Record that follows from some [Facts]. It is for the silo that runs the links.
+// Review returns the Record that follows from some [Facts]. It is for the silo that runs the links. It changes nothing while the
+// region has no links, or cannot serve the variables that regions share (Region.Serves).
 func (rec Record) Review(f Facts) Record {
 	if !f.Region.Serves() || len(f.Region.Others) == 0 {
 		return rec

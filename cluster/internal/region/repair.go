@@ -14,14 +14,19 @@ import (
 //
 // Record.Review advances a repair, based on [Facts]: the current state of the links, the stores and the ledger.
 //
-// Nobody can tell which variables were lost. So the record keeps a lower bound on the number of copies of each variable, and a
-// repair begins when the bound reaches zero.
+// Nobody can tell which variables were lost. So the region's Record keeps a lower bound on the number of copies of each variable,
+// and a repair begins when the bound reaches zero.
 //
 // A loss can spread. A region that awaits a repair may have to send its states first, and its vector then hides from the receiver
 // what those states lack. So each chunk carries the sender's Repair.Lost. Those entries are possibly missing from the
 // received states. A receiver that lacks any of them lists them in its record (Repair.Doubtful) before it accepts the last chunk,
 // and then repairs itself too. It uses the sender's Lost vector instead of its own vector, so two regions cannot keep triggering
 // each other's repairs.
+//
+// An entry is the changes that one transaction has made to global variables (those that regions share). A vector is a version
+// vector of entries. Has is the vector of what a region has applied, and an origin is the id under which a region numbers its
+// entries. A state transfer sends the states of all global variables in chunks (Piece), in the order of their tags (the hashes of
+// their names). To join states is to merge them.
 
 // repairDelay is how long a link goes back to carrying entries after a repair has made no progress.
 const repairDelay = time.Minute
@@ -36,12 +41,13 @@ var repairMarker = commit.Serial{Number: 1}
 
 func isRepair(v commit.Vector) bool { return v.Of(repairMarker.Origin) > 0 }
 
-// A chunk lists lost entries at the end of Import.Purged, like the reports of ended_origins.go. The field Era holds the number of the
-// entry, shifted left by codeBits, with the type code codeLost in the low bits.
+// A chunk lists lost entries at the end of Import.Purged (a vector that otherwise lists completed erasures), like the reports of
+// ended_origins.go. The field Era holds the number of the entry, shifted left by codeBits, with the type code codeLost in the low
+// bits.
 const codeLost, codeBits = 3, 2
 
-// withLost returns the Purged of a chunk whose states may lack the entries of a vector.
-func withLost(purged, lost commit.Vector) commit.Vector {
+// withLostEntries returns the Purged of a chunk whose states may lack the entries of a vector.
+func withLostEntries(purged, lost commit.Vector) commit.Vector {
 	purged = slices.Clip(purged)
 	for _, s := range lost {
 		purged = append(purged, commit.Serial{Origin: s.Origin, Era: s.Number<<codeBits | codeLost})
@@ -49,8 +55,8 @@ func withLost(purged, lost commit.Vector) commit.Vector {
 	return purged
 }
 
-// lostOf returns the entries that the states of a transfer may lack.
-func lostOf(batch commit.Import) (lost commit.Vector) {
+// lostEntriesOf returns the entries that the states of a transfer may lack.
+func lostEntriesOf(batch commit.Import) (lost commit.Vector) {
 	for _, s := range batch.Purged {
 		if s.Number == 0 && s.Era&(1<<codeBits-1) == codeLost {
 			lost = append(lost, commit.Serial{Origin: s.Origin, Number: s.Era >> codeBits})
@@ -218,6 +224,7 @@ func (p Repair) lostEntriesFor(receiver string) commit.Vector {
 
 // ShowOutage reports whether the Facts indicate an outage. It is what Repair.Outage will be after the next review.
 func (f *Facts) ShowOutage() bool {
+	// A store is unavailable if no variables are placed on it (Keepers), and it has not handed its variables over to others.
 	unavailable := slices.DeleteFunc(slices.Clone(f.Stores), func(store string) bool { return slices.Contains(f.Keepers, store) || f.HandedOver(store) })
 	return len(unavailable) >= f.Replicas
 }
@@ -277,7 +284,7 @@ func (l *link) possiblyMissing(batch commit.Import) commit.Vector {
 	if batch.Piece == nil || !batch.Piece.Last {
 		return nil
 	}
-	if lost := lostOf(batch); !l.parent.region.Has().Covers(lost) {
+	if lost := lostEntriesOf(batch); !l.parent.region.Has().Covers(lost) {
 		return lost
 	}
 

@@ -19,6 +19,12 @@ import (
 //     different moments. Each state includes at least the entries of Transfer.Start.
 //  3. Further chunks carry the changes of all entries after Start. Joining a change twice does no harm. So with the last chunk,
 //     the receiver has the states of exactly one vector.
+//
+// An entry is the changes that one transaction has made to global variables (those that regions share). A vector is a version
+// vector of entries. Has is the vector of what a region has applied, and Trimmed that of the entries which have left its log. A
+// transfer (state transfer) sends states instead of entries, in chunks (commit.Piece). A tag is a hash of a variable's name. To
+// join states is to merge them. A refusal is a commit.LinkError. Its cause LinkStranger means that one end is not the expected
+// region.
 
 const (
 	// heartbeat is the longest time between two frames of entries.
@@ -148,7 +154,7 @@ func (a *outgoingStream) export(sentVector commit.Vector) (_ commit.Import, next
 	}
 
 	region := a.Ledger.Region()
-	if region.Stage.Whole {
+	if region.Stage.Whole { // all chunks of an incoming transfer have arrived, and are being joined
 		batch.Entries = nil
 		return batch, sentVector, nil
 	}
@@ -205,6 +211,7 @@ func (a *outgoingStream) sendEntries(batch commit.Import, due time.Duration) (ti
 	}
 
 	region := a.Ledger.Region()
+	// Add the list of the clusters that were restored, replaced or removed (ended_origins.go).
 	a.record.reportEnded(&region, &batch)
 	err := a.send(batch)
 	if err == nil && len(batch.Entries) == 0 {
@@ -226,7 +233,8 @@ func (a *outgoingStream) sendStates() error {
 		return err
 	}
 
-	// In another epoch the ledger may lack what was sent. After a loss or an outage, what was sent may be incomplete.
+	// In another restore epoch (Era), the ledger may have been rolled back, and lack what was sent. After a loss or an outage, what
+	// was sent may be incomplete.
 	epoch := a.Ledger.Era() + a.record.Repair.incidents()
 	a.transfer = a.staged
 	if a.staged.Era != epoch {
@@ -299,7 +307,7 @@ func (a *outgoingStream) add(c commit.GlobalChange) error {
 
 // flush sends the changes that were added.
 func (a *outgoingStream) flush() error {
-	batch, err := a.Ledger.ExportNothing(a.from)
+	batch, err := a.Ledger.ExportNothing(a.from) // a batch without entries
 	if err != nil {
 		return err
 	}
@@ -313,7 +321,7 @@ func (a *outgoingStream) flush() error {
 
 func (a *outgoingStream) sendChunk(batch commit.Import) error {
 	batch.Piece.Stream, batch.Piece.Number, batch.Piece.Transfer = a.stream, a.chunks, a.transfer
-	batch.Purged = withLost(batch.Purged, a.record.Repair.lostEntriesFor(a.from.Name))
+	batch.Purged = withLostEntries(batch.Purged, a.record.Repair.lostEntriesFor(a.from.Name))
 	a.chunks, a.sentAt = a.chunks+1, a.Host.Now()
 	return a.send(batch)
 }
@@ -328,6 +336,7 @@ func (a *outgoingStream) sendRest() error {
 	}
 
 	for sentVector := a.transfer.Start; ; {
+		// ExportRest returns a chunk with the changes of the entries after sentVector.
 		batch, next, err := a.Ledger.ExportRest(a.from, sentVector, a.FrameBytes)
 		if err != nil {
 			return err

@@ -6,6 +6,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A link pulls entries, each with the changes of one transaction, from another region. Each frame (message) of that region carries
+// its version vector. If needed entries have left the sender's log (commit.LinkTrimmed), the link receives a state transfer
+// instead: the states of all shared variables, in chunks, which the ledger then joins (merges). A stream is one request and the
+// frames that answer it.
+
 // stuckAfter is how many streams must end at one point of a transfer before the link counts as stuck.
 const stuckAfter = 3
 
@@ -22,8 +27,8 @@ type Status struct {
 	Has   commit.Vector
 	// Answered is like Heard, but a refusal or the announcement of a frame counts too.
 	Answered bool
-	// Repaired is the last [Repair.Losses] for which the ledger has accepted all states of the region. It may still be joining
-	// them.
+	// Repaired is the last value of [Repair.Losses], which counts this region's losses of data, for which the ledger has accepted
+	// all states of the region. It may still be joining them.
 	Repaired uint64
 	// Doubtful has the entries that the received states may lack. The last chunk of the transfer waits until [Repair.Doubtful]
 	// lists them.

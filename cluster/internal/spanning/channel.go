@@ -10,11 +10,12 @@ import (
 )
 
 // This file builds a reliable, ordered channel from frames that may be lost, duplicated or reordered. Each Link has one channel.
-// Write queues a record, and send emits frames for a window of 64 segments. receive reads a frame: it drops the segments that the
-// peer acknowledges, and returns the records that are complete. At each tick, markDue marks lost segments for retransmission.
+// Write queues a record (one message of the package's user), and send emits frames for a window of 64 segments. receive reads a
+// frame: it drops the segments that the peer acknowledges, and returns the records that are complete. At each tick, markDue marks
+// lost segments for retransmission.
 
 const (
-	// MaxRecord is the maximum size of a batch or a digest, in bytes.
+	// MaxRecord is the maximum size of a record, such as a batch of changes or a digest of a state, in bytes.
 	MaxRecord = 64 << 20
 	// MaxFrame is the maximum size of a frame, in bytes.
 	MaxFrame = maxSegment + 7*binary.MaxVarintLen64

@@ -8,9 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file has a node's links to all its neighbours. Each link has a channel (channel.go) and the user's own state. Net passes
-// the records that arrive to the user, except for positions, from which it builds the tree (tree.go). After an error, or if a
-// peer acknowledges too little, the link begins a new epoch, and both ends discard their state for it.
+// This file has a node's links to all its neighbours. Each link has a channel (channel.go) and the user's own state. Net passes the
+// records (messages) that arrive to the user, except for positions (a neighbour's root and depth), from which it builds the tree
+// (tree.go). After an error, or if a peer acknowledges too little, the link begins a new epoch (a numbered session of its channel),
+// and both ends discard their state for it.
 
 var (
 	// ErrMalformed means that a neighbour has sent something that cannot be read.

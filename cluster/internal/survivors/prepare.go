@@ -13,7 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// Plan tells a starting silo what Prepare has put into its directory.
+// Plan tells a starting silo what Prepare has put into its directory. Prepare recovers from a lost quorum by copying from
+// survivors: the data directories of stopped silos of the old cluster.
 type Plan struct {
 	Report
 	// Partial accepts a result in which transactions are only partially applied.
@@ -30,6 +31,7 @@ func ReadPlan(dataDir string) (*Plan, error) {
 	}
 
 	plan := &Plan{}
+	// WithoutSum verifies and removes the checksum.
 	data, err = disk.WithoutSum(data, "\x00") // it always has a checksum
 	if err == nil {
 		err = json.Unmarshal(data, plan)

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
+// A survivor is the data directory of a stopped silo, from which a cluster that has lost its quorum is recovered. The lost silos
+// are all the others.
+
 // LastContact returns the last time at which a survivor is known to have had contact with a leader, or zero.
 func (r *Report) LastContact() (last time.Time) {
 	for _, survivor := range r.Survivors {

@@ -11,7 +11,9 @@ type Region struct {
 	Links    []Link `json:"links"`
 }
 
-// Link is the link from one other region. cluster.LinkReport describes the fields.
+// Link is the replication link from one other region, as in cluster.LinkReport. Behind counts the writes that this region lacks,
+// and Ahead those that the other lacks. ErasureDue means that the other region has yet to confirm an erasure of data, and
+// ErasureUnknown that no leader could tell whether it has.
 type Link struct {
 	Region     string  `json:"region"`
 	State      string  `json:"state"`
