@@ -5,7 +5,7 @@ import (
 	"log/slog"
 )
 
-// A client names its own address in its envelopes, and replies go there. So a client could name another's address, and
+// A client names its own address in its envelopes (messages), and replies go there. So a client could name another's address, and
 // disturb that client's requests. To prevent that, an address belongs to one principal (the name in the TLS certificate),
 // and the reader of a connection (incoming.go) refuses all others.
 

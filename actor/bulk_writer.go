@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// This is the sending side of the Bulk channel. The goroutine of a link (link.go)
+// This is the sending side of the Bulk channel. A link (link.go) is the send queue and the connection to one address. Its goroutine
 // drives a bulkWriter, and incoming.go reads what it writes.
 //
 // On the Bulk channel, each envelope is one transfer. A transfer starts with a begin frame, which contains the size of the

@@ -13,10 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/actor/dial"
 )
 
-// How a link gets its connection. An attempt may take many seconds, because a name server is slow or the peer is busy. Requests
-// do not wait that long: they fail after Config.DialTimeout, so a dead peer is noticed quickly. The attempt continues, and a
-// retry finds the connection open. Replies wait for the whole attempt. Dropping a reply would close the peer's connection too,
-// and both ends would have to start again.
+// How a link, the send queue for one address and channel (link.go), gets its connection.
+//
+// An attempt may take many seconds, because a name server is slow or the peer is busy. Requests do not wait that long: they fail
+// after Config.DialTimeout, so a dead peer is noticed quickly. The attempt continues, and a retry finds the connection open. Replies
+// wait for the whole attempt. Dropping a reply would close the peer's connection too, and both ends would have to start again.
 
 // Dialer returns the dialer of this node's TCP connections. Other connections of the process may share its cached state.
 func (n *Node) Dialer() *dial.Dialer { return &n.dialer }
@@ -143,6 +144,8 @@ func (a *dialAttempt) open(ctx context.Context, addr string) (net.Conn, identity
 
 	a.step.Store(stepHandshake)
 	deadline := time.Now().Add(n.dialer.HandshakeTimeout(addr, timeout))
+
+	// The Guard performs the handshake (handshake.go). The legacy handshake is that of release 0.1.
 	conn, peerID, err := n.guard.dial(raw, byte(a.channel), destination{addr: addr, legacy: n.usedLegacyHandshake(addr)}, deadline)
 	if err == nil {
 		n.dialer.HandshakeSucceeded(addr)
@@ -156,7 +159,7 @@ func (a *dialAttempt) open(ctx context.Context, addr string) (net.Conn, identity
 
 	// The cached IP address of the name may now belong to another silo. A connection to that silo's redirect address would stay
 	// open, so follow the redirect only if the lookup is current.
-	if _, isMoved := errors.AsType[*redirectError](err); isMoved {
+	if _, isRedirect := errors.AsType[*redirectError](err); isRedirect {
 		a.step.Store(stepLookup)
 		if !target.IsCurrent(ctx, raw.RemoteAddr()) {
 			return nil, identity{}, fmt.Errorf("%s: the name server has not confirmed the last known address %v", addr, raw.RemoteAddr())

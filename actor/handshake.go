@@ -105,7 +105,7 @@ type Guard struct {
 	self         Identity               // Config.Identity; if nil, the node does not identify itself
 	cluster      atomic.Pointer[string] // a client's cluster id, once it is known
 	addr         string                 // the advertised address; set before the node accepts connections
-	firstRelease func(string) error     // Config.FirstRelease
+	firstRelease func(string) error     // Config.FirstRelease: decides whether to accept a silo of release 0.1
 	limit        int64                  // the maximum number of incoming connections
 	open         atomic.Int64           // incoming connections that have been admitted
 	handshakes   handshakeLimiter       // incoming connections that are still in the handshake

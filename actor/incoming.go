@@ -14,7 +14,7 @@ import (
 
 // This is the receiving side of the TCP transport. After the handshake, tcp.serve reads the frames of one connection (link.go
 // describes their format), answers pings, and gives each whole envelope to Node.receive. The first envelope names the sender's
-// address, and all later ones must name the same. When the connection ends, tcp.leave fails the requests that depended on it.
+// address, and all later ones must name the same. When the connection ends, tcp.unregisterIncoming fails the requests that depended on it.
 
 const (
 	// readBytes is the size of the read buffer. It holds a few hundred small requests.
@@ -101,7 +101,7 @@ func (t *tcp) serve(conn net.Conn, ch Channel, peerID identity, order uint64) {
 
 		_ = conn.Close()
 		if in.from.peer != nil {
-			t.leave(in)
+			t.unregisterIncoming(in)
 			t.node.releasePeer(in.sender, in.from.peer)
 		}
 
@@ -281,7 +281,7 @@ func (in *incoming) setSender(sender string) bool {
 	// Only a client must own the address that it names (address_owner.go). claim makes the client the owner, unless another principal
 	// owns the address.
 	allowed := in.from.silo || p.silo.Load() || p.claim(in.from.principal, false)
-	if !allowed || !in.from.silo && p.silo.Load() || !in.tcp.enter(in) {
+	if !allowed || !in.from.silo && p.silo.Load() || !in.tcp.registerIncoming(in) {
 		in.sender = ""
 		in.node.releasePeer(sender, p)
 		return allowed

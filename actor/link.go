@@ -152,7 +152,7 @@ func (l *link) wakeWriter() {
 
 // run is the link's goroutine. It connects and writes, and connects again as long as envelopes are queued.
 func (l *link) run() {
-	defer l.tcp.node.forget(l.addr)
+	defer l.tcp.node.removeUnusedPeer(l.addr)
 
 	for {
 		conn, peerID, err := l.connect()
@@ -231,7 +231,7 @@ func (l *link) use(conn *watchedConn, peerID identity) {
 	n := l.tcp.node
 	defer n.releasePeer(l.addr, n.acquirePeer(l.addr))
 
-	n.reached(l.addr, l.channel, peerID)
+	n.onConnected(l.addr, l.channel, peerID)
 	go l.readPongs(conn)
 	var wrote atomic.Bool
 	hello := outgoing{to: l.addr, env: n.hello(Service(l.channel) << channelShift)}

@@ -236,7 +236,7 @@ type memoryTransport struct {
 	identities sync.Map // *Node → *identity: the nodes that have completed a handshake with this node
 }
 
-// handshake simulates a handshake: this node and other exchange and check their introductions.
+// handshake simulates a handshake: this node and other exchange and check their introductions, which have their cluster and store ids.
 func (m *memoryTransport) handshake(other *Node) (*identity, error) {
 	if peerID, ok := m.identities.Load(other); ok {
 		return peerID.(*identity), nil
@@ -250,6 +250,8 @@ func (m *memoryTransport) handshake(other *Node) (*identity, error) {
 		return nil, otherCluster(other.addr, theirs.Cluster, ours.Cluster)
 	}
 
+	// Guard.self is a silo's Config.Identity, and is nil for a client. Meet validates the other silo's introduction, and Refused
+	// converts the other silo's rejection to an error.
 	if a.self != nil && b.self != nil {
 		if refusal, err := b.self.Meet(ours); err != nil {
 			return nil, &Foreign{Addr: other.addr, Reason: "it refuses a connection with this silo", Cause: a.self.Refused(refusal)}
@@ -261,7 +263,6 @@ func (m *memoryTransport) handshake(other *Node) (*identity, error) {
 
 	m.node.peer(other.addr).cluster.Store(&peerID.cluster)
 
-	// Guard.self is a silo's Config.Identity, and is nil for a client.
 	if theirs.Cluster != "" && (ours.Cluster != "" || a.self == nil) || b.self == nil {
 		m.identities.Store(other, peerID) // not cached while either node has yet to join a cluster
 		if other.stopped.Load() {         // it has left meanwhile, and Node.leave may have missed this entry
@@ -286,7 +287,7 @@ func (m *memoryTransport) send(o outgoing) error {
 	switch {
 	case !member || m.node.stopped.Load():
 		return errors.New("this node has left the network")
-		// Across a cut, the sender cannot learn whether a node is at the address, or which one.
+	// Across a cut, the sender cannot learn whether a node is at the address, or which one.
 	case target == nil && !lost:
 		return errUnreachable
 	case target != nil && target != m.node && !lost:

@@ -16,7 +16,7 @@ import (
 
 // This file has Node, its start and stop, and its state for each remote address (peer). request.go has the caller's side, and
 // serve.go the handler's side. Both use a transport: TCP (tcp.go) or memory (network.go). The transport reports established and
-// lost connections by calling reached, failCalls, callerLost and notifyPeerLost.
+// lost connections by calling onConnected, failCalls, callerLost and notifyPeerLost.
 
 // Handler answers requests. It runs on its own goroutine. ctx carries the caller's deadline, and is cancelled when the caller
 // cancels or is gone, or when this node stops without waiting. The handler may keep the payload, and its reply may alias it. An
@@ -113,7 +113,7 @@ type peer struct {
 		serving      atomic.Int64  // the peer's requests that are being served here
 		incarnation  atomic.Uint64 // the last incarnation seen; 0 if none
 		remoteLimit  peerLimit
-		link         atomic.Pointer[link] // the link that was last used; it may have ended
+		link         atomic.Pointer[link] // the send queue and connection that were last used; they may have ended
 	}
 	received traffic // what has arrived from the address; counted only for silos
 }
@@ -337,12 +337,12 @@ func (n *Node) callerLost(addr string, ch Channel) {
 	n.notifyPeerLost(addr)
 }
 
-// reached is called when the transport has connected to addr. It records the identity of that node, and clears the last
+// onConnected is called when the transport has connected to addr. It records the identity of that node, and clears the last
 // incarnation: the next incarnation that sends from addr is the node that was just reached, and must not count as a restart.
-func (n *Node) reached(addr string, ch Channel, peerID identity) {
+func (n *Node) onConnected(addr string, ch Channel, peerID identity) {
 	p := n.peer(addr)
 	p.silo.Store(peerID.silo)
-	p.claim(peerID.principal, true)
+	p.claim(peerID.principal, true) // the address now belongs to that principal (address_owner.go)
 	p.cluster.Store(&peerID.cluster)
 	p.perChannel[ch].incarnation.Store(0)
 }
@@ -395,8 +395,8 @@ func (n *Node) releasePeer(addr string, p *peer) {
 	}
 }
 
-// forget removes the peer of addr, unless there is a connection to or from that address.
-func (n *Node) forget(addr string) {
+// removeUnusedPeer removes the peer of addr, unless there is a connection to or from that address.
+func (n *Node) removeUnusedPeer(addr string) {
 	n.releasePeer(addr, n.acquirePeer(addr))
 }
 

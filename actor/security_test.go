@@ -342,7 +342,7 @@ func TestNobodySpeaksForASilo(t *testing.T) {
 	_, a, b := pair(t, Config{Silo: true}, Config{Silo: true})
 	testServices(a)
 	testServices(b)
-	a.reached("b", Calls, identity{silo: true})
+	a.onConnected("b", Calls, identity{silo: true})
 	c := &call{to: Peer{Addr: "b"}, service: echo, answer: make(chan answer, 1)}
 	c.begun.Store(true)
 	a.calls.add(77, c)

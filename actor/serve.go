@@ -14,8 +14,8 @@ import (
 // (request.go), a notification to the inboxes (notify.go).
 //
 // An admitted request counts against the limits of Node.admission, and is stored in the table Node.served as a servedRequest,
-// which combines the request with its handler's context. A worker (worker_pool.go) runs it with Node.execute. A cancellation or a
-// lost connection removes it from that table, and then no reply is sent. accepts and admit refuse a request before its handler
+// which combines the request with its handler's context. A worker goroutine (worker_pool.go) runs it with Node.execute. A cancellation
+// or a lost connection removes it from that table, and then no reply is sent. accepts and admit refuse a request before its handler
 // has run, so the caller may safely retry.
 
 // Waits is part of the error text that a node returns for a service that has no handler, or none yet.

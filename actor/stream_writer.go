@@ -6,8 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// The writer of a link (link.go) on all channels but Bulk. Only the link's goroutine calls it. It takes the link's whole
-// queue at once, encodes up to batchBytes of it into one buffer, and writes that with one call.
+// The writer of a link, which is the send queue and the connection to one address (link.go), on all channels but Bulk. Only the
+// link's goroutine calls it. It takes the link's whole queue at once, encodes up to batchBytes of it into one buffer, and writes
+// that with one call.
 
 const (
 	// batchBytes is how much is written at a time. It is large enough to amortize a system call, and small compared with the

@@ -16,15 +16,15 @@ import (
 
 // The TCP transport. A connection carries envelopes in one direction only. This node writes to the connections that it has
 // dialled (link.go), and reads those that it has accepted (incoming.go). So a request and its reply use different connections.
-// The loss of either must fail the request: see enter, leave and closeIncoming.
+// The loss of either must fail the request: see registerIncoming, unregisterIncoming and closeIncoming.
 //
 // A sender may reconnect before this node has seen its old connection end. The end of the old connection must then not fail the
 // requests whose replies will come over the new one. So accept numbers the connections (incoming.order), and tcp.latestIncoming
 // holds the latest connection for each sender and channel. When a connection is superseded, incoming.lastRequestID gets the id of
 // this node's newest request. Ids increase, so the end of that connection fails only the requests up to that id.
 
-// tcp is a node's transport between processes. It has one link per channel for each address that it sends to, and one goroutine
-// for each connection that another node has opened. All incoming connections use one port.
+// tcp is a node's transport between processes. It has one link (a send queue with its connection) per channel for each address
+// that it sends to, and one goroutine for each connection that another node has opened. All incoming connections use one port.
 type tcp struct {
 	node             *Node
 	listener         net.Listener
@@ -187,10 +187,10 @@ func (t *tcp) link(addr string, ch Channel) *link {
 	return l.(*link)
 }
 
-// enter registers in as the current connection from its sender on its channel, unless a later connection is already registered. A
-// connection that was accepted later means that the sender has lost the earlier one, so the earlier one records in lastRequestID
-// which requests may lose their replies with it. enter reports false if a client names the address of a silo.
-func (t *tcp) enter(in *incoming) bool {
+// registerIncoming records in as the current connection from its sender on its channel, unless a later connection is already registered.
+// A connection that was accepted later means that the sender has lost the earlier one, so the earlier one records in lastRequestID
+// which requests may lose their replies with it. registerIncoming reports false if a client names the address of a silo.
+func (t *tcp) registerIncoming(in *incoming) bool {
 	t.latestIncomingMu.Lock()
 	defer t.latestIncomingMu.Unlock()
 
@@ -211,10 +211,10 @@ func (t *tcp) enter(in *incoming) bool {
 	return true
 }
 
-// leave is called when an incoming connection has ended. It cancels the requests that came over it, and fails this node's
+// unregisterIncoming is called when an incoming connection has ended. It cancels the requests that came over it, and fails this node's
 // requests whose replies would have come over it. After an idle close it does neither. If a client has spoofed its address (it
 // named one that is not its own), the end of its connection fails no request of this node.
-func (t *tcp) leave(in *incoming) {
+func (t *tcp) unregisterIncoming(in *incoming) {
 	n := t.node
 	ch := in.from.channel
 	t.latestIncomingMu.Lock()

@@ -20,6 +20,9 @@ import (
 // The Operator, and its commands for silos. Drain and Remove have three steps, on the caller's goroutine: find the silo with an
 // inspection (inspect.go), send the command over link.ServiceAdmin, and poll with further inspections until the command has taken
 // effect. The silos do the work, so an accepted command continues if the caller disconnects.
+//
+// An inspection asks all silos for their state. In its SiloReport, Silent is the reason why a silo did not answer, or empty if it did.
+// The membership log is the Raft log that stores the membership.
 
 // The reasons why a command is refused, as the Cause of a [*Refused]. Nothing was changed.
 var (

@@ -238,6 +238,7 @@ func (b *backupRun) chooseParticipants(r *Report) (incarnations []string, err er
 				missing = append(missing, s.Addr)
 				incarnations = append(incarnations, fmt.Sprint(s.ID, s.Incarnation, s.State))
 			}
+		// Silent is the reason why a silo did not answer. UnreachedLeader is a leader that other silos follow, but that did not answer.
 		case s.Silent != "" && r.Leader == "" && r.UnreachedLeader == "":
 			return nil, b.refused(s.Addr, ErrUnreachable, "%s: wait until it answers, because a backup needs a quorum. %s", s.Silent, adviceRecover)
 		case s.Silent != "":
@@ -276,13 +277,14 @@ func (b *backupRun) capture(ctx context.Context) error {
 
 	err = b.pauseAndCapture(ctx)
 
-	// A silo that misses this request resumes by itself.
+	// BackupGoOn makes the silos resume the ledger. A silo that misses this request resumes by itself.
 	resumed, resumeErr := b.askAll(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupGoOn})
 	if err != nil {
 		return err
 	}
 
 	for i, r := range resumed {
+		// Stayed confirms that the silo has applied nothing since the capture. A build that cannot tell does not set it.
 		if r != nil && r.Status == link.AdminOK && !r.Stayed {
 			return b.refused(b.addrs[i], errOldBuild, "upgrade it, and back up when all silos have the new build")
 		}
@@ -343,9 +345,9 @@ func (b *backupRun) prepareAny(ctx context.Context) (lastErr error) {
 			lastErr = err
 		case err != nil:
 			return err
-		case !reply.Archives:
+		case !reply.Archives: // this silo has no event log to back up
 			i++
-		case reply.End:
+		case reply.End: // the events are ready; until then, the loop asks the same silo again
 			b.streamsSilo = b.addrs[i]
 			return nil
 		}
@@ -497,6 +499,8 @@ var partFiles = map[link.BackupPart]string{link.BackupLedger: backup.Ledger, lin
 
 // next gets one chunk, which may be empty.
 func (p *partReader) next() error {
+	// For an incremental backup, Outlined asks the silo for a hash list (Outline) of the data that comes next. The receiver looks the
+	// hashes up in the base, and the next request selects (Wanted) only the sections that the base lacks.
 	if name := partFiles[p.request.Part]; p.request.Seq == 0 && p.b.base != nil && name != "" {
 		f, err := p.b.base.File(name)
 		if err != nil {

@@ -23,6 +23,7 @@ var errNoFiles = errors.New("the cluster has stored files, which the silos' rele
 func (b *backupRun) chooseFilesSilo(captured []*link.BackupReply) {
 	b.filesSilo = ""
 	for i, r := range captured {
+		// Files reports that the cluster has stored files, and Stores that the silo's build declares a file store.
 		if r.Files && (b.filesSilo == "" || r.Stores) {
 			b.filesSilo = b.addrs[i]
 		}

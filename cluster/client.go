@@ -133,7 +133,7 @@ func (c Config) kinds() (map[string]wire.Kind, error) {
 	kinds := map[string]wire.Kind{}
 	for _, k := range c.Grains {
 		if other, duplicate := kinds[k.Name()]; duplicate {
-			return nil, &ConfigError{"Grains", other.Clash(k)}
+			return nil, &ConfigError{"Grains", other.Clash(k)} // Clash describes the name conflict
 		}
 		if v := k.Variable(); v != nil && v.Problem != nil {
 			return nil, &ConfigError{"Grains", fmt.Sprintf("variable %q: %v", k.Name(), v.Problem)}
@@ -182,10 +182,10 @@ type clientState struct {
 	log         *slog.Logger
 	peers       link.Peers
 	seeds       seeds
-	source      viewSource
+	source      membershipSource
 	history     history
 	kinds       map[string]wire.Kind
-	views       *view.Holder
+	membership  *view.Holder
 	seenMu      sync.Mutex
 	seen        *view.Table // the newest membership that onMembershipChange has handled
 	router      *link.Router
@@ -219,7 +219,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 		return nil, &ConfigError{"Silos", "names no wss:// URL, and Token and HTTPClient are only for those. Remove them, or connect by WebSocket"}
 	}
 
-	cl := withClient(&clientState{views: &view.Holder{Lull: idle.From(ctx)}, log: c.Logger})
+	cl := withClient(&clientState{membership: &view.Holder{Lull: idle.From(ctx)}, log: c.Logger})
 	cl.lifetime, cl.cancel = context.WithCancel(context.Background())
 	cl.seeds.source, err = discovery.Parse(c.Silos)
 	if err != nil {
@@ -260,12 +260,12 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	}()
 
 	cl.addr = cl.node.Addr()
-	cl.peers = link.Peers{Node: cl.node, Views: cl.views}
+	cl.peers = link.Peers{Node: cl.node, Views: cl.membership}
 	cl.outbox.Limit = c.MaxMessage
 	cl.outbox.Logger = c.Logger
 	cl.entryPoint.Node = "client " + cl.addr
 	cl.caller = wire.NewCaller(&cl.entryPoint)
-	cl.router = &link.Router{Peers: cl.peers.With(link.ServiceCalls), Refresh: cl.awaitView, Barred: cl.entryPoint.Barred}
+	cl.router = &link.Router{Peers: cl.peers.With(link.ServiceCalls), Refresh: cl.awaitMembership, Barred: cl.entryPoint.Barred}
 	err = cl.findCluster(ctx)
 	if err != nil {
 		return nil, err
@@ -273,15 +273,15 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 
 	limit := c.MaxMessage + link.Overhead/2
 	requests := link.Transport{Peers: cl.peers.With(link.ServiceVariables)}
-	cl.variables = variablehost.NewClient(cl.views, cl.kinds, requests, limit).InZone(c.Zone)
+	cl.variables = variablehost.NewClient(cl.membership, cl.kinds, requests, limit).InZone(c.Zone)
 
 	// The coordinator runs the attempts of this client's transactions, and submits their commit records to the ledger's leader.
 	// Tell sends an attempt's progress to the silos that the attempt has visited. Ask asks another coordinator about one of its
-	// attempts.
+	// attempts. "Block", in the names of the engines, means transaction.
 	cl.coordinator = txnhost.New(txnhost.Config{
-		Addr: cl.addr, Views: cl.views, Logger: c.Logger,
-		Format: func() int { return cl.views.Current().Format() }, Committed: cl.variables.Committed,
-		Leader: &link.Leader{Peers: cl.peers.With(link.ServicePropose), Ledgers: cl.views.Current().Ledgers()},
+		Addr: cl.addr, Views: cl.membership, Logger: c.Logger,
+		Format: func() int { return cl.membership.Current().Format() }, Committed: cl.variables.Committed,
+		Leader: &link.Leader{Peers: cl.peers.With(link.ServicePropose), Ledgers: cl.membership.Current().Ledgers()},
 		Tell: func(addr string, n link.Notice) {
 			if addr != cl.addr {
 				// A silo that misses a notice asks for the attempt's status.
@@ -303,7 +303,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 
 	flows := link.Transport{Peers: cl.peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}
 	cl.flows = flowhost.NewFollower(flowhost.FollowerConfig{
-		Views: cl.views, Kinds: cl.kinds, Transport: flows, Logger: c.Logger,
+		Views: cl.membership, Kinds: cl.kinds, Transport: flows, Logger: c.Logger,
 	})
 	cl.entryPoint.Open(&engine.Engine{
 		Route:      cl.route,
@@ -339,10 +339,10 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 		}
 	})
 
-	cl.views.Subscribe(cl.onMembershipChange)
-	cl.onMembershipChange(cl.views.Current()) // the first change is compared with this membership
+	cl.membership.Subscribe(cl.onMembershipChange)
+	cl.onMembershipChange(cl.membership.Current()) // the first change is compared with this membership
 	cl.loops.Add(1)
-	go cl.watchViews()
+	go cl.watchMembership()
 
 	return cl.Client, nil
 }
@@ -384,17 +384,19 @@ func (c *clientState) route(ctx context.Context, grain wire.ID, inv wire.Invocat
 	}
 
 	if ctx.Err() != nil {
-		return wire.Ended(ctx, grain, inv.Method().Info().Name)
+		return wire.Ended(ctx, grain, inv.Method().Info().Name) // the call was not made, because ctx has ended
 	}
 
 	// callID is the call's id, and retry reports whether the call was made before. Answered tells the silo up to which id this
-	// client has its answers, so that the ledger may forget those answers.
+	// client has its answers, so that the ledger may forget those answers. In is the caller's transaction, or nil. Begin and End
+	// count the call as running in that transaction, and fail if the transaction has already finished.
 	options := link.Calling{Root: callID, Retry: retry, Answered: c.coordinator.Answered(callID.Client), In: link.BranchOf(wire.BlockOf(ctx))}
 	if err := options.In.Begin(); err != nil {
 		return link.Finished(grain, inv)
 	}
 	defer func() { err = options.In.End(err) }()
 
+	// ClientUseOf reports whether ctx belongs to a grain's turn.
 	if use, ok := grainhost.ClientUseOf(ctx); ok {
 		return c.routeInTurn(ctx, use, grain, inv, options)
 	}
@@ -405,13 +407,16 @@ func (c *clientState) route(ctx context.Context, grain wire.ID, inv wire.Invocat
 // routeInTurn makes a call for a grain's method that has used the client as its Caller. The call becomes part of that method's
 // own call.
 func (c *clientState) routeInTurn(ctx context.Context, use grainhost.ClientUse, grain wire.ID, inv wire.Invocation, options link.Calling) error {
-	options.Effects = use.Effects()
-	silo, needed := use.Relay(c.views.Current())
+	options.Effects = use.Effects() // records the call's side effects in the turn
+
+	// Relay returns the turn's silo, and whether that silo must make the call for the client, because the turn belongs to an
+	// external call.
+	silo, needed := use.Relay(c.membership.Current())
 	if !needed || options.Retry || !calling.HasID(ctx, inv.Traits()) || c.entryPoint.Barred() != nil {
 		return c.router.Call(ctx, "", grain, inv, options)
 	}
 
-	ctx, cancel := calling.Bounded(ctx)
+	ctx, cancel := calling.Bounded(ctx) // applies the default timeout if ctx has no deadline
 	defer cancel()
 
 	principal, err := c.node.Request(ctx, silo, link.ServicePrincipal, nil)
@@ -505,7 +510,7 @@ func (c *Client) Membership() *view.Table {
 	if cl.remote != nil {
 		return &view.Table{}
 	}
-	return cl.views.Current()
+	return cl.membership.Current()
 }
 
 // View is an alias for Membership.
@@ -521,8 +526,8 @@ func (c *Client) Audit(ctx context.Context) (map[string]map[string]map[string]ui
 	}
 
 	all := map[string]map[string]map[string]uint64{}
-	for _, s := range cl.views.Current().Members {
-		if !s.Keeps() {
+	for _, s := range cl.membership.Current().Members {
+		if !s.Keeps() { // it stores no variables
 			continue
 		}
 

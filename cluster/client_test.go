@@ -42,11 +42,11 @@ func TestConnectWaitsForAViewWithSilos(t *testing.T) {
 
 		client, err := actor.Start(actor.Config{Network: network, Addr: "client", Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
-		c := withClient(&clientState{node: client, views: &view.Holder{}})
+		c := withClient(&clientState{node: client, membership: &view.Holder{}})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		require.ErrorIs(t, c.fetchFirstView(ctx, "a"), errBootstrapping, what)
-		require.NoError(t, c.fetchFirstView(ctx, "a"), what)
-		require.EqualValues(t, 2, c.views.Current().Number)
+		require.ErrorIs(t, c.fetchFirstMembership(ctx, "a"), errBootstrapping, what)
+		require.NoError(t, c.fetchFirstMembership(ctx, "a"), what)
+		require.EqualValues(t, 2, c.membership.Current().Number)
 
 		cancel()
 		require.NoError(t, errors.Join(client.Stop(t.Context()), silo.Stop(t.Context())))
@@ -71,24 +71,24 @@ func TestAnOldViewIsMended(t *testing.T) {
 		return n
 	}
 
-	views := func(number uint64, a, b view.State) *view.Table {
+	membership := func(number uint64, a, b view.State) *view.Table {
 		return view.Frozen(number, nil, view.Member{Run: view.Run{ID: "a", Incarnation: 1}, Addr: "a", State: a},
 			view.Member{Run: view.Run{ID: "b", Incarnation: 1}, Addr: "b", State: b})
 	}
 
 	start("b").Handle(link.ServiceView, func(context.Context, actor.Peer, []byte) ([]byte, error) {
-		return views(2, view.Dead, view.Active).Append(nil), nil
+		return membership(2, view.Dead, view.Active).Append(nil), nil
 	})
-	c := withClient(&clientState{node: start("client"), views: &view.Holder{}, lifetime: t.Context(), seeds: seeds{source: discovery.Static{}}})
-	c.views.Set(views(1, view.Active, view.Dead)) // and nobody is at a any more
+	c := withClient(&clientState{node: start("client"), membership: &view.Holder{}, lifetime: t.Context(), seeds: seeds{source: discovery.Static{}}})
+	c.membership.Set(membership(1, view.Active, view.Dead)) // and nobody is at a any more
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 
-	for c.views.Current().Number < 2 && ctx.Err() == nil {
-		c.awaitView(ctx, 2)
+	for c.membership.Current().Number < 2 && ctx.Err() == nil {
+		c.awaitMembership(ctx, 2)
 	}
 
-	require.EqualValues(t, 2, c.views.Current().Number)
+	require.EqualValues(t, 2, c.membership.Current().Number)
 }
 
 // Each silo that a client asks has one more connection: it asks one, until that one does not answer as one that serves.
@@ -117,18 +117,18 @@ func TestAClientAsksOneSiloForViews(t *testing.T) {
 			return nil, nil
 		})
 	}
-	c := withClient(&clientState{node: start("client"), views: &view.Holder{}, lifetime: t.Context(), seeds: seeds{source: discovery.Static{}}})
-	c.views.Set(view.Frozen(7, nil, members...))
-	asked := c.refreshView(link.ViewIfLeased).answered
+	c := withClient(&clientState{node: start("client"), membership: &view.Holder{}, lifetime: t.Context(), seeds: seeds{source: discovery.Static{}}})
+	c.membership.Set(view.Frozen(7, nil, members...))
+	asked := c.refreshMembership(link.ViewIfLeased).answered
 	require.Len(t, asked, 1)
 	for range 10 {
-		require.Equal(t, asked, c.refreshView(link.ViewIfLeased).answered)
+		require.Equal(t, asked, c.refreshMembership(link.ViewIfLeased).answered)
 	}
 
 	cutOff.Store(asked[0])
-	c.refreshView(link.ViewIfLeased)
-	require.NotEqual(t, asked[0], c.source.choose(c.views.Current()), "the search has found a silo with a lease")
+	c.refreshMembership(link.ViewIfLeased)
+	require.NotEqual(t, asked[0], c.source.choose(c.membership.Current()), "the search has found a silo with a lease")
 
 	c.source.set("z")
-	require.NotEqual(t, "z", c.source.choose(c.views.Current()), "it is no member any more")
+	require.NotEqual(t, "z", c.source.choose(c.membership.Current()), "it is no member any more")
 }

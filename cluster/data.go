@@ -48,7 +48,7 @@ func (o *Operator) Data(ctx context.Context) (*Data, error) {
 		return nil, err
 	}
 
-	known, err := builds.Decode(reply.Known)
+	known, err := builds.Decode(reply.Known) // the schemas that the cluster knows
 	if err != nil {
 		return nil, fmt.Errorf("cluster: the schemas: %w", err)
 	}

@@ -67,7 +67,7 @@ func (d *Data) Revoke(ctx context.Context, principal string) error {
 	}
 
 	reply, err := d.ask(ctx, "revoke", fmt.Sprintf("%.100s", principal), "", records.Request{Revoke: principal})
-	if err == nil && !reply.Ordered {
+	if err == nil && !reply.Ordered { // Ordered confirms that the command was carried out
 		return errors.New("cluster: nothing was revoked, because a silo has a release without this command. Finish the upgrade")
 	}
 	return err

@@ -122,7 +122,7 @@ func (o *Operator) silosUp(ctx context.Context) (addrs []string, err error) {
 	}
 
 	for _, s := range r.Silos {
-		if s.State != stateDead && s.State != stateAbsent && s.Silent == "" {
+		if s.State != stateDead && s.State != stateAbsent && s.Silent == "" { // Silent is the reason why a silo did not answer
 			addrs = append(addrs, s.Addr)
 		}
 	}

@@ -76,9 +76,9 @@ package cluster
 //
 // # What several files share
 //
-//   - A Client's state is a clientState (client.go). Its field views holds the newest membership, lifetime is a context that ends
-//     with Close, and loops counts its goroutines. A WebSocket client has remote in place of node. An idle.Clock, such as
-//     views.Lull, suspends periodic work while a test skips time.
+//   - A Client's state is a clientState (client.go). Its field membership holds the newest membership, lifetime is a context that
+//     ends with Close, and loops counts its goroutines. A WebSocket client has remote in place of node. An idle.Clock, such as
+//     membership.Lull, suspends periodic work while a test skips time.
 //   - An inspection (inspect.go) holds, by address, the silos' raw answers (reports), their arrival times (answeredAt), and the
 //     reasons why other silos did not answer (unresponsive). The code in inspect_*.go and region.go adds to a Report that already
 //     has its Silos.
@@ -95,7 +95,7 @@ package cluster
 //
 // docs/glossary.md defines the common terms. This package also uses these:
 //   - membership log: the Raft log that decides which silos exist. The other Raft logs are the ledgers.
-//   - view, in unexported names: a version of the membership, a view.Table.
+//   - view, in the names of packages view and link: a version of the membership, a view.Table.
 //   - store: a silo's data directory, whose id identifies the silo.
 //   - node: an actor.Node, the network endpoint of a client or an Operator. In a Flow, a node is a vertex of the dataflow graph.
 //   - session: a WebSocket client's connection to a silo (package session).

@@ -24,7 +24,8 @@ import (
 // An inspection needs no majority and no leader: it asks each silo over link.ServiceReport. collect asks the seeds until one
 // answers, then all members that the answers name, and then again those whose membership is behind. report merges the answers
 // according to the newest membership, and diagnose finds the problems. The files inspect_*.go and region.go add further parts.
-// siloctl status shows the result, and most commands of an Operator begin with an inspection.
+// siloctl status shows the result, and most commands of an Operator begin with an inspection. The membership log is the Raft log that
+// stores the membership.
 
 // Report is the state of a cluster as its silos describe it at about one moment. siloctl prints it as JSON.
 type Report struct {
@@ -219,7 +220,7 @@ func (c *Client) Inspect(ctx context.Context, options Inspection) (*Report, erro
 	}
 
 	var addrs []string
-	for _, s := range cl.views.Current().Members {
+	for _, s := range cl.membership.Current().Members {
 		addrs = append(addrs, s.Addr)
 	}
 

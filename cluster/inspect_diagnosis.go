@@ -12,7 +12,8 @@ import (
 )
 
 // The part of an inspection (inspect.go) that looks at single silos: their clocks, disks and longest turns, and the sentence that
-// says what is wrong with a silo. Report.diagnose sorts those sentences into problems and warnings.
+// says what is wrong with a silo. Report.diagnose sorts those sentences into problems and warnings. SiloReport.Silent is the reason
+// why a silo did not answer, or empty if it did. View is a version number of the membership.
 
 // Disk is the disk that a silo's DataDir is on.
 type Disk struct {
@@ -83,7 +84,7 @@ func (r *Report) describeProblem(s *SiloReport) string {
 	}
 
 	// Suspect is the assessment of the silo by the leader of the membership log. Votes counts the silos that cannot reach it.
-	unreached := s.Suspect != nil && others > 0 && s.Suspect.Votes >= others
+	isolated := s.Suspect != nil && others > 0 && s.Suspect.Votes >= others
 	switch {
 	// The silo has ended and has no vote. It is mentioned only while its store is still in the membership log.
 	case !s.shouldRun() && !s.downWithoutVote() && !s.isRunningButDeclaredDead():
@@ -101,11 +102,11 @@ func (r *Report) describeProblem(s *SiloReport) string {
 		return fmt.Sprintf("silo %s is %s: %s. Start it: the others may require its vote", s.Addr, s.State, s.Silent)
 	case s.State != stateUp:
 		return fmt.Sprintf("silo %s is %s: %s. %sStart it, or remove it permanently: siloctl remove %s", s.Addr, s.State, s.Silent, s.describeHandover(), s.ID)
-	case s.Silent != "" && unreached:
+	case s.Silent != "" && isolated:
 		return fmt.Sprintf("silo %s does not answer: %s. No other silo reaches it either: see whether its process and its machine run", s.Addr, s.Silent)
 	case s.Silent != "":
 		return fmt.Sprintf("silo %s does not answer: %s. See whether its process runs, and whether this machine reaches its port", s.Addr, s.Silent)
-	case unreached:
+	case isolated:
 		return fmt.Sprintf("silo %s answers, but no other silo reaches it. Open both of its ports, %s and the next, between the silos", s.Addr, s.Addr)
 	case s.restarting:
 		return fmt.Sprintf("silo %s has restarted, and does not serve yet. That takes a few seconds after a crash. If it lasts, see its log", s.Addr)

@@ -44,7 +44,7 @@ func addFlow(r *Report, before, now *inspection) {
 	hashes := flowHashes{}
 	for _, s := range r.Silos {
 		siloReport := now.reports[s.Addr]
-		if s.Silent != "" || siloReport == nil || siloReport.Flow == nil {
+		if s.Silent != "" || siloReport == nil || siloReport.Flow == nil { // Silent is the reason why a silo did not answer
 			continue
 		}
 
@@ -167,7 +167,7 @@ func (all flowNodes) add(silo string, s link.ReportStation) {
 		n.State, n.Failure, n.FailureHidden = FlowFailed, s.Failure, s.Failure == ""
 	case !s.Ready:
 		n.State = FlowStarting
-	case s.Counted:
+	case s.Counted: // the size of the output is known
 		n.Elements = &s.Elements
 	}
 

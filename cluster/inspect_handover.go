@@ -3,7 +3,8 @@ package cluster
 import "github.com/martinelli-go/martinelli/cluster/view"
 
 // A dead silo may have the only copy of some writes, unless it has handed its variables over. Consistency levels and full backups
-// then need that silo, so the status is unhealthy and a drain fails.
+// then need that silo, so the status is unhealthy and a drain fails. SiloReport.Log is the role of a store in the Raft log of the
+// membership: voter, non-voter or none.
 
 // lacksHandover reports whether a dead silo is still a member, and has not handed its variables over.
 func (s *SiloReport) lacksHandover() bool {

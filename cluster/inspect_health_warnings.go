@@ -85,7 +85,7 @@ func (in *inspection) addHealthWarnings(out *Report) {
 	var lastAnswer time.Time
 	for _, s := range out.Silos {
 		siloReport := in.reports[s.Addr]
-		if s.Silent != "" || siloReport == nil || siloReport.Troubles == nil {
+		if s.Silent != "" || siloReport == nil || siloReport.Troubles == nil { // Silent is the reason why a silo did not answer
 			continue
 		}
 

@@ -9,7 +9,7 @@ import (
 )
 
 // A silo that does not answer an inspection may still lead a log: perhaps only this machine cannot reach it. So a report says
-// that a log has no leader only if the answers show that.
+// that a log has no leader only if the answers show that. SiloReport.Silent is the reason why a silo did not answer, or empty if it did.
 
 // mayRun reports whether a silo that does not answer may be running, because the membership does not list it as dead.
 func (s *SiloReport) mayRun() bool {

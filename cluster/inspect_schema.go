@@ -45,7 +45,7 @@ type Undeclared struct {
 // addSchema combines the silos' reports about kinds.
 func (in *inspection) addSchema(out *Report) {
 	var newest *link.ReportSchema
-	var newestView uint64
+	var newestVersion uint64
 	var counts []link.ReportUndeclared
 	var live []string
 	for _, s := range out.Silos {
@@ -56,6 +56,8 @@ func (in *inspection) addSchema(out *Report) {
 		live = append(live, s.Addr)
 		siloReport := in.reports[s.Addr]
 		r := &link.ReportSchema{}
+
+		// Silent is the reason why a silo did not answer.
 		if s.Silent != "" || siloReport == nil || json.Unmarshal(siloReport.Schema, r) != nil { // an earlier release sends nothing
 			continue
 		}
@@ -64,9 +66,9 @@ func (in *inspection) addSchema(out *Report) {
 			out.Warnings = append(out.Warnings, fmt.Sprintf("silo %s is still counting its undeclared data: ask again in a moment", s.Addr))
 		}
 
-		if newest == nil || siloReport.View > newestView {
+		if newest == nil || siloReport.View > newestVersion {
 			newest = r
-			newestView = siloReport.View
+			newestVersion = siloReport.View
 		}
 
 		counts = append(counts, r.Undeclared...)

@@ -23,8 +23,8 @@ func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
 	if slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.Zone != "" }) {
 		maxVoters = 3
 	}
-	if membership := in.voters(out.Leader, func(r *link.Report) []string { return r.LogVoters }); membership != nil {
-		out.requireVoters("the membership log", maxVoters, nil, func(s SiloReport) bool { return slices.Contains(membership, string(s.ID)) })
+	if membershipVoters := in.voters(out.Leader, func(r *link.Report) []string { return r.LogVoters }); membershipVoters != nil {
+		out.requireVoters("the membership log", maxVoters, nil, func(s SiloReport) bool { return slices.Contains(membershipVoters, string(s.ID)) })
 	}
 
 	if ledger := in.voters(out.LedgerLeader, func(r *link.Report) []string { return r.LedgerVoters }); ledger != nil {
@@ -70,10 +70,10 @@ func (r *Report) requireVoters(log string, maxVoters int, catchingUp []string, v
 	var others []string
 	for _, s := range r.Silos {
 		switch {
-		case s.State != stateUp || s.Silent != "":
+		case s.State != stateUp || s.Silent != "": // it does not serve, or did not answer
 		case votes(s):
 			voters++
-		case !s.ineligible:
+		case !s.ineligible: // a silo without a disk may not vote
 			others = append(others, s.Addr)
 		}
 	}

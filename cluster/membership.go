@@ -14,12 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// How a client that dials silos finds its cluster, and follows its membership (a view). Connect calls findCluster. After that the
-// goroutine of watchViews polls one silo, and the router calls awaitView when a call needs a newer membership
+// How a client that dials silos finds its cluster, and follows its membership (a view.Table). Connect calls findCluster. After that
+// the goroutine of watchMembership polls one silo, and the router calls awaitMembership when a call needs a newer membership
 // (membership_search.go). If only silos of another cluster answer, or silos that have been rolled back to an earlier state
 // (rollback_detection.go), the client refuses everything with ErrOtherCluster.
 
-// findCluster asks the seeds for a view in which some silo is up.
+// findCluster asks the seeds for a membership in which some silo is up.
 func (c *clientState) findCluster(ctx context.Context) error {
 	var reasons map[string]string
 	for delay := 10 * time.Millisecond; ; delay = backoff.Next(delay, 200*time.Millisecond) {
@@ -28,12 +28,12 @@ func (c *clientState) findCluster(ctx context.Context) error {
 			return configErr
 		}
 
-		failures := askAny(ctx, addrs, c.fetchFirstView)
+		failures := askAny(ctx, addrs, c.fetchFirstMembership)
 		if failures == nil {
 			return nil
 		}
 
-		foreign := foreignErrors(failures)
+		foreign := foreignErrors(failures) // the errors that mean failed authentication, or another cluster
 		if err != nil {
 			failures[c.seeds.source.String()] = err
 		}
@@ -50,9 +50,9 @@ func (c *clientState) findCluster(ctx context.Context) error {
 	}
 }
 
-// fetchFirstView fetches the first view from the silo at addr. A view in which no silo is up is discarded: it comes from a silo
-// that is starting, and has not read all of its log yet.
-func (c *clientState) fetchFirstView(ctx context.Context, addr string) error {
+// fetchFirstMembership fetches the first membership from the silo at addr. One in which no silo is up is discarded: it comes from a
+// silo that is starting, and has not read all of its log yet.
+func (c *clientState) fetchFirstMembership(ctx context.Context, addr string) error {
 	err := c.fetch(ctx, addr, nil, func(v *view.Table) error {
 		if len(v.Living()) == 0 {
 			return errBootstrapping
@@ -60,7 +60,7 @@ func (c *clientState) fetchFirstView(ctx context.Context, addr string) error {
 		return nil
 	})
 	if err == nil {
-		// From now on the handshake refuses silos of other clusters.
+		// Belong binds the node to this silo's cluster: from now on the handshake refuses silos of other clusters.
 		c.node.Belong(addr)
 	}
 
@@ -69,33 +69,33 @@ func (c *clientState) fetchFirstView(ctx context.Context, addr string) error {
 
 var errBootstrapping = errors.New("the cluster is still being bootstrapped, or its silos are starting")
 
-// fetchNewer fetches a newer view from the silo at addr, if that silo has one. With the flag link.ViewIfLeased, only a silo that
-// has a lease answers. With link.ViewWait, the silo waits briefly for a newer view.
+// fetchNewer fetches a newer membership from the silo at addr, if that silo has one. With the flag link.ViewIfLeased, only a silo
+// that has a lease answers. With link.ViewWait, the silo waits briefly for a newer membership.
 func (c *clientState) fetchNewer(ctx context.Context, addr string, flags ...byte) error {
 	return c.fetch(ctx, addr, flags, func(v *view.Table) error {
-		if current := c.views.Current(); current != nil && !mayBeSameCluster(current, v) {
+		if current := c.membership.Current(); current != nil && !mayBeSameCluster(current, v) {
 			return errDifferentCluster
 		}
 		return nil
 	})
 }
 
-// fetch fetches a view that is newer than the known one, and keeps it if check accepts it.
+// fetch fetches a membership that is newer than the known one, and keeps it if check accepts it.
 func (c *clientState) fetch(ctx context.Context, addr string, flags []byte, check func(*view.Table) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
-	// The request has the number of the known view, if there is one. The silo answers with nothing unless it has a newer
-	// one.
+	// The request has the version of the known membership, if there is one. The silo answers with nothing unless it has a
+	// newer one.
 	var known []byte
-	if current := c.views.Current(); current != nil {
+	if current := c.membership.Current(); current != nil {
 		known = protowire.AppendVarint(nil, current.Number)
 		known = append(known, flags...)
 	}
 
 	b, err := c.node.Request(ctx, addr, link.ServiceView, known)
 	if err != nil || known != nil && len(b) == 0 {
-		return err // nil if the silo has no newer view
+		return err // nil if the silo has no newer membership
 	}
 
 	v, err := view.DecodeTable(b)
@@ -106,13 +106,13 @@ func (c *clientState) fetch(ctx context.Context, addr string, flags []byte, chec
 		return err
 	}
 
-	c.views.Set(v)
+	c.membership.Set(v)
 	return nil
 }
 
 var errDifferentCluster = errors.New("it is a silo of another cluster")
 
-// mayBeSameCluster reports whether two views may belong to the same cluster. It compares store ids, because addresses can be reused.
+// mayBeSameCluster reports whether two memberships may belong to the same cluster. It compares store ids, because addresses can be reused.
 func mayBeSameCluster(a, b *view.Table) bool {
 	return slices.ContainsFunc(a.Members, func(s view.Member) bool {
 		_, ok := b.Member(s.ID)
@@ -120,22 +120,22 @@ func mayBeSameCluster(a, b *view.Table) bool {
 	})
 }
 
-// watchViews keeps the client's membership fresh, and checks that the silos which answer are still its cluster.
-func (c *clientState) watchViews() {
+// watchMembership keeps the client's membership fresh, and checks that the silos which answer are still its cluster.
+func (c *clientState) watchMembership() {
 	defer c.loops.Done()
 
-	tick := time.NewTicker(viewPollInterval)
+	tick := time.NewTicker(membershipPollInterval)
 	defer tick.Stop()
 
 	for {
-		c.views.Lull.Await(c.lifetime.Done()) // waits only while a test skips idle time
+		c.membership.Lull.Await(c.lifetime.Done()) // waits only while a test skips idle time
 		select {
 		case <-c.lifetime.Done():
 			return
 		case <-tick.C:
 		}
 
-		result := c.refreshView(link.ViewIfLeased)
+		result := c.refreshMembership(link.ViewIfLeased)
 		switch {
 		case len(result.answered) > 0:
 			c.setRejectErr(c.checkForRollback(result.answered...))
@@ -163,7 +163,8 @@ func (c *Client) Err() error {
 	return cl.entryPoint.Barred()
 }
 
-// setRejectErr makes the client refuse everything with err, or resume serving if err is nil.
+// setRejectErr makes the client refuse everything with err, or resume serving if err is nil. The entry point keeps that error:
+// Bar sets it, and Barred returns it.
 func (c *clientState) setRejectErr(err error) {
 	if (err == nil) == (c.entryPoint.Barred() == nil) || c.lifetime.Err() != nil {
 		return
@@ -186,10 +187,10 @@ func (c *clientState) onMembershipChange(t *view.Table) {
 		if old == nil {
 			old = t
 		}
-		link.FailRemoved(c.node, c.views, old, t, "")
+		link.FailRemoved(c.node, c.membership, old, t, "")
 		c.seen = t
 	}
 }
 
-// viewPollInterval is how often a client polls for a newer view.
-const viewPollInterval = 500 * time.Millisecond
+// membershipPollInterval is how often a client polls for a newer membership.
+const membershipPollInterval = 500 * time.Millisecond

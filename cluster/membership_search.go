@@ -24,16 +24,16 @@ const (
 	// liveHeadStart is how long a search asks only the live members. If none has answered by then, it also asks the seeds and the
 	// dead members.
 	liveHeadStart = 200 * time.Millisecond
-	// maxViewWait is how long a call waits for a newer membership before it is tried again. The silo that it was sent to may have
-	// recovered by then.
-	maxViewWait = 200 * time.Millisecond
+	// maxMembershipWait is how long a call waits for a newer membership before it is tried again. The silo that it was sent to may
+	// have recovered by then.
+	maxMembershipWait = 200 * time.Millisecond
 	// A silo of release 0.5, or one with too many waiting clients, answers at once. It is polled with exponential backoff.
 	minPollDelay = 5 * time.Millisecond
 	maxPollDelay = 200 * time.Millisecond
 )
 
-// viewSource is the state that the goroutines of a client share while they look for a newer membership.
-type viewSource struct {
+// membershipSource is the state that the goroutines of a client share while they look for a newer membership.
+type membershipSource struct {
 	searches  singleflight.Group
 	waits     singleflight.Group
 	pollDelay time.Duration // the delay before the next poll; only waitAtSource uses it
@@ -43,7 +43,7 @@ type viewSource struct {
 }
 
 // choose returns the source, or a random live member if the source is not a live member. It returns "" if no member is alive.
-func (s *viewSource) choose(table *view.Table) string {
+func (s *membershipSource) choose(table *view.Table) string {
 	live := addresses(table, true)
 	if len(live) == 0 {
 		return ""
@@ -59,7 +59,7 @@ func (s *viewSource) choose(table *view.Table) string {
 	return s.addr
 }
 
-func (s *viewSource) set(addr string) {
+func (s *membershipSource) set(addr string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -78,13 +78,13 @@ func addresses(table *view.Table, alive bool) []string {
 	return shuffled(addrs)
 }
 
-// awaitView implements link.Router.Refresh. It returns when the client has a membership of at least that number, or after
-// maxViewWait.
-func (c *clientState) awaitView(ctx context.Context, number uint64) {
-	ctx, cancel := context.WithTimeout(ctx, maxViewWait)
+// awaitMembership implements link.Router.Refresh. It returns when the client has a membership of at least that number, or after
+// maxMembershipWait.
+func (c *clientState) awaitMembership(ctx context.Context, number uint64) {
+	ctx, cancel := context.WithTimeout(ctx, maxMembershipWait)
 	defer cancel()
 
-	for c.views.Current().Number < number && c.lifetime.Err() == nil {
+	for c.membership.Current().Number < number && c.lifetime.Err() == nil {
 		waited := c.source.waits.DoChan("", func() (any, error) {
 			c.waitAtSource()
 			return nil, nil
@@ -101,11 +101,11 @@ func (c *clientState) awaitView(ctx context.Context, number uint64) {
 // waitAtSource asks for the next membership, and lets the source hold the request until it has one. It returns at the latest when
 // the client is closed.
 func (c *clientState) waitAtSource() {
-	known := c.views.Current().Number
+	known := c.membership.Current().Number
 	start := time.Now()
 
-	c.refreshView(link.ViewIfLeased, link.ViewWait)
-	if c.views.Current().Number > known {
+	c.refreshMembership(link.ViewIfLeased, link.ViewWait)
+	if c.membership.Current().Number > known {
 		c.source.pollDelay = 0
 		return
 	}
@@ -120,15 +120,16 @@ type searchResult struct {
 	otherClusterErr error // an ErrOtherCluster, if nobody has answered and a seed belongs to another cluster
 }
 
-// refreshView asks the source for a newer membership, with the flags of link.ServiceView. If that fails, it searches.
-func (c *clientState) refreshView(flags ...byte) searchResult {
-	addr := c.source.choose(c.views.Current())
+// refreshMembership asks the source for a newer membership. If that fails, it searches. With the flag link.ViewIfLeased, only a silo
+// that has a lease answers. With link.ViewWait, the silo waits briefly for a newer membership.
+func (c *clientState) refreshMembership(flags ...byte) searchResult {
+	addr := c.source.choose(c.membership.Current())
 	if addr != "" && c.fetchNewer(c.lifetime, addr, flags...) == nil {
 		return searchResult{answered: []string{addr}}
 	}
 
 	result, _, _ := c.source.searches.Do("", func() (any, error) {
-		s := &search{client: c, known: c.views.Current()}
+		s := &search{client: c, known: c.membership.Current()}
 		return s.run(), nil
 	})
 
@@ -192,7 +193,7 @@ func (s *search) ask(ctx context.Context, addr string) error {
 	s.answered = append(s.answered, addr)
 	s.mu.Unlock()
 
-	if s.client.views.Current().Number == s.known.Number {
+	if s.client.membership.Current().Number == s.known.Number {
 		if err := s.client.fetchNewer(ctx, addr, link.ViewIfLeased); err != nil {
 			return err
 		}

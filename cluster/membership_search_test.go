@@ -42,12 +42,12 @@ func TestManySilentAddressesCostLittleMoreThanOne(t *testing.T) {
 			}
 		}
 		w.write(seeds)
-		w.client.views.Set(view.Frozen(1, nil, members...))
+		w.client.membership.Set(view.Frozen(1, nil, members...))
 		w.silo("moved:1", 2, "000", view.Active)
 
 		began := time.Now()
-		require.Equal(t, []string{"moved:1"}, w.client.refreshView(link.ViewIfLeased).answered)
-		require.EqualValues(t, 2, w.client.views.Current().Number)
+		require.Equal(t, []string{"moved:1"}, w.client.refreshMembership(link.ViewIfLeased).answered)
+		require.EqualValues(t, 2, w.client.membership.Current().Number)
 		require.Less(t, time.Since(began), 2*time.Second)
 	})
 }
@@ -58,7 +58,7 @@ func TestASiloThatHoldsNoRequestIsPolledWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		member := view.Member{Run: view.Run{ID: "a", Incarnation: 1}, Addr: "a:1", State: view.Active}
-		w.client.views.Set(view.Frozen(1, nil, member))
+		w.client.membership.Set(view.Frozen(1, nil, member))
 
 		changes := time.Now().Add(3 * time.Second)
 		var requests atomic.Int64
@@ -73,8 +73,8 @@ func TestASiloThatHoldsNoRequestIsPolledWithBackoff(t *testing.T) {
 		var calls sync.WaitGroup
 		for range 100 {
 			calls.Go(func() {
-				for w.client.views.Current().Number < 2 {
-					w.client.awaitView(t.Context(), 2)
+				for w.client.membership.Current().Number < 2 {
+					w.client.awaitMembership(t.Context(), 2)
 				}
 			})
 		}

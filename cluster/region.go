@@ -48,7 +48,8 @@ func (r *RegionReport) hasProblem(region string) bool {
 	return r != nil && slices.ContainsFunc(r.Links, func(l LinkReport) bool { return l.Region == region && l.Problem != "" })
 }
 
-// addRegion takes the links from the leader of the ledger, or else from any silo.
+// addRegion takes the links from the leader of the ledger, or else from any silo. It skips the silos that did not answer, for which
+// Silent has the reason.
 func (in *inspection) addRegion(out *Report) {
 	var encoded []byte
 	for _, s := range out.Silos {
@@ -100,7 +101,7 @@ func (o *Operator) DropGlobal(ctx context.Context, name string) error {
 
 func (o *Operator) sendRegionCommand(ctx context.Context, op records.RegionOp, name string) error {
 	reply, err := (&Data{operator: o}).ask(ctx, string(op), name, "", records.Request{Region: &records.RegionOrder{Op: op, Name: name}})
-	if err == nil && !reply.Ordered {
+	if err == nil && !reply.Ordered { // Ordered confirms that the command was carried out
 		err = fmt.Errorf("cluster: %s %s: a silo has a release without regions: finish the upgrade", op, name)
 	}
 	return err

@@ -23,8 +23,8 @@ import (
 //  3. After Same, the client drops the markers that the new ones supersede (Confirm), and keeps the new ones (Note). Otherwise it
 //     keeps its markers, and refuses all calls until a silo answers Same.
 //
-// watchViews (membership.go) runs this check with checkForRollback. A WebSocket client runs it when it connects, and then in
-// history.follow.
+// watchMembership (membership.go) runs this check with checkForRollback. A WebSocket client runs it when it connects, and then in
+// history.follow. ServicePast is the service at which a silo answers the query.
 
 var errRolledBack = fmt.Errorf("the silos have been rolled back, and lack what this client has seen: %w", ErrOtherCluster)
 
@@ -32,8 +32,8 @@ var errRolledBack = fmt.Errorf("the silos have been rolled back, and lack what t
 // any goroutine.
 type history struct {
 	mu          sync.Mutex
-	seen        device.Past
-	rollbackErr error // errRolledBack, until a silo has everything that the client has seen
+	seen        device.Past // a set of markers
+	rollbackErr error       // errRolledBack, until a silo has everything that the client has seen
 }
 
 // encodeQuery encodes the markers that were seen. Without any, it sends one zero marker, so that the query is never empty.
@@ -81,11 +81,11 @@ func (p *history) err() error {
 // follow polls the silo of a session until the session ends.
 func (p *history) follow(s *session.Session, idleClock *idle.Clock) {
 	ctx := s.Context()
-	tick := time.NewTicker(viewPollInterval)
+	tick := time.NewTicker(membershipPollInterval)
 	defer tick.Stop()
 
 	for {
-		idleClock.Await(ctx.Done())
+		idleClock.Await(ctx.Done()) // waits only while a test skips idle time
 		select {
 		case <-ctx.Done():
 			return

@@ -32,10 +32,10 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, network: &actor.Network{}, file: filepath.Join(t.TempDir(), "silos")}
 	w.client = withClient(&clientState{
-		node:  w.node("client"),
-		views: &view.Holder{},
-		seeds: seeds{source: discovery.File{Path: w.file}},
-		log:   slog.New(slog.DiscardHandler),
+		node:       w.node("client"),
+		membership: &view.Holder{},
+		seeds:      seeds{source: discovery.File{Path: w.file}},
+		log:        slog.New(slog.DiscardHandler),
 	})
 
 	w.client.lifetime, w.client.cancel = context.WithCancel(t.Context())
@@ -111,7 +111,7 @@ func TestOneSeedIsEnough(t *testing.T) {
 	w.silo("c:1", 2, "b", view.Active) // the same silo, somewhere else
 	w.write(many + "c:1\n")
 	require.NoError(t, <-found)
-	require.EqualValues(t, 2, w.client.views.Current().Number)
+	require.EqualValues(t, 2, w.client.membership.Current().Number)
 }
 
 // A client whose silos have all moved finds them by its source, and takes no other cluster's for them.
@@ -123,7 +123,7 @@ func TestSilosThatAllMoveAreFound(t *testing.T) {
 	w.write("a:1\n")
 	require.NoError(t, w.client.findCluster(bounded(t, 10*time.Second)))
 	w.client.loops.Add(1)
-	go w.client.watchViews()
+	go w.client.watchMembership()
 	t.Cleanup(func() {
 		w.client.cancel()
 		w.client.loops.Wait()
@@ -141,8 +141,8 @@ func TestSilosThatAllMoveAreFound(t *testing.T) {
 
 	w.silo("b:1", 2, "a", view.Active)
 	w.write("x:1\nb:1\n")
-	require.Eventually(t, func() bool { return w.client.views.Current().Number == 2 }, 10*time.Second, 10*time.Millisecond)
-	require.Equal(t, "b:1", w.client.views.Current().Members[0].Addr)
+	require.Eventually(t, func() bool { return w.client.membership.Current().Number == 2 }, 10*time.Second, 10*time.Millisecond)
+	require.Equal(t, "b:1", w.client.membership.Current().Members[0].Addr)
 }
 
 func TestManyReasonsAreNotAllTold(t *testing.T) {

@@ -54,9 +54,11 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 		return nil, err
 	}
 
-	cl := withClient(&clientState{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})})
+	cl := withClient(&clientState{kinds: kinds, membership: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})})
 	idleClock := idle.From(ctx)
 	var clusterID string // the cluster id of the first session; only the goroutine of cl.remote uses it
+
+	// Keep connects in the background, and reconnects whenever the session ends.
 	cl.remote, err = remote.Keep(remote.Config{
 		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: remote.OrDiscard(c.Logger),
 		Outgoing: c.Outgoing, Patience: link.DefaultTimeout, ObserversLost: c.ObserversLost, Follow: cl.copies.Follow,
@@ -101,7 +103,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	// The silos have refused this client permanently, or ctx has ended. reason explains why the client is offline.
 	_, reason := cl.remote.State()
 	cl.closeRemote()
-	if refused, ok := errors.AsType[*SessionRefused](err); ok && refused.Lasting() {
+	if refused, ok := errors.AsType[*SessionRefused](err); ok && refused.Lasting() { // a permanent refusal
 		return nil, fmt.Errorf("cluster: %w", refused)
 	}
 

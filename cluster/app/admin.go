@@ -32,7 +32,7 @@ func (s *settings) connect(ctx context.Context) (*cluster.Operator, error) {
 
 // administer runs a command that needs the running server. Its context also ends with SIGINT and SIGTERM.
 func (s *settings) administer(ctx context.Context, command func(context.Context, *cluster.Operator) error) error {
-	if s.keepsSecret() {
+	if s.usesSecretFile() {
 		if err := s.readSecret(); err != nil {
 			return settingError("DATA", "%w. Run the command with the settings and the account of the server", err)
 		}

@@ -143,7 +143,7 @@ func (s *settings) serve(ctx context.Context) error {
 		return err
 	}
 
-	if s.keepsSecret() {
+	if s.usesSecretFile() {
 		if err := s.readOrCreateSecret(); err != nil {
 			return settingError("DATA", "%w", err)
 		}

@@ -40,7 +40,7 @@ func withSchedule(c silo.Config, schedule *backups.Schedule) silo.Config {
 	c.Labels = labels
 
 	c.Services = append(slices.Clip(c.Services), silo.Service{Name: backups.Label, Run: func(ctx context.Context, own grains.Caller) error {
-		findings.Report(ctx, schedule.Examine)
+		findings.Report(ctx, schedule.Examine) // registers the source of the schedule's health warnings
 		schedule.Run(ctx, own.(*silo.Silo).Addr())
 		return nil
 	}})

@@ -32,7 +32,7 @@ func (c Config) withPackages() Config {
 	}
 
 	c.Serve = slices.Clone(c.Serve)
-	servable := transcode.Of(c.Silo.Grains)
+	servable := transcode.Of(c.Silo.Grains) // the kinds that can be converted to and from JSON
 	for _, k := range c.Silo.Grains {
 		if slices.Contains(kindsWithRules, k.Name()) && (k.Files() != nil || servable.Kind(k.Name()) != nil) {
 			c.Serve = append(c.Serve, k.Name())

@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
-// keepsSecret reports whether the silo's secret is kept in its data directory, because neither a secret nor TLS is configured.
+// usesSecretFile reports whether the silo's secret is kept in its data directory, because neither a secret nor TLS is configured.
 // Without a secret, every user account on the machine would be an administrator. This applies only to a single silo: readSettings
 // refuses a Join without certificates or a secret.
-func (s *settings) keepsSecret() bool { return s.Silo.Secret == "" && s.Silo.TLS.IsZero() }
+func (s *settings) usesSecretFile() bool { return s.Silo.Secret == "" && s.Silo.TLS.IsZero() }
 
 func (s *settings) secretFile() string { return filepath.Join(s.Silo.DataDir, "secret") }
 

@@ -117,14 +117,14 @@ func loginSettingError(err error) error {
 // settings is a Config merged with the environment variables.
 type settings struct {
 	Config
-	http, monitor string
-	login         login.Config
-	staff         staffSite
-	token         string
-	backups       string
-	backupEvery   time.Duration
-	backupKeep    int
-	pageElsewhere bool
+	http, monitor           string
+	login                   login.Config
+	staff                   staffSite
+	token                   string
+	backups                 string
+	backupEvery             time.Duration
+	backupKeep              int
+	frontEndServedElsewhere bool
 }
 
 // environment reads environment variables, and collects their errors. An empty variable counts as unset.
@@ -192,7 +192,7 @@ func readSettings(c Config, getenv func(string) string) (*settings, error) {
 		staff:   e.staffSite(c.Silo.Live.Staff),
 		token:   e.secret("API_TOKEN"),
 		backups: getenv("BACKUPS"), backupEvery: e.period("BACKUP_EVERY", "24h"), backupKeep: e.count("BACKUP_KEEP", 7),
-		pageElsewhere: e.flag("PAGE_ELSEWHERE"),
+		frontEndServedElsewhere: e.flag("PAGE_ELSEWHERE"),
 	}
 	if s.backups == "" {
 		e.check(getenv("BACKUP_EVERY")+getenv("BACKUP_KEEP") == "", "BACKUPS", "it is not set, so BACKUP_EVERY and BACKUP_KEEP would do nothing")

@@ -21,10 +21,10 @@ const (
 	// tokenPrincipal is the principal of all callers that present API_TOKEN.
 	tokenPrincipal = "token:api"
 	minTokenLength = 16
-	// ownPaths is the prefix of the server's own paths. No application or front end is likely to use it.
-	ownPaths = "/.martinelli"
+	// reservedPathPrefix is the prefix of the server's own paths. No application or front end is likely to use it.
+	reservedPathPrefix = "/.martinelli"
 	// regionPath is where linked regions fetch the writes to global variables.
-	regionPath = ownPaths + "/region"
+	regionPath = reservedPathPrefix + "/region"
 )
 
 // authFunc authenticates a request, and returns its principal.
@@ -60,7 +60,7 @@ func (s *settings) newSite() (*site, error) {
 		return nil, settingError("API_TOKEN", "it could be guessed. Use %d characters or more", minTokenLength)
 	case !hasFrontEnd:
 		return &site{settings: s}, nil
-	case s.pageElsewhere:
+	case s.frontEndServedElsewhere:
 		return &site{s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "this server has PAGE_ELSEWHERE, so it does not serve the page", http.StatusMisdirectedRequest)
 		})}, nil
@@ -84,7 +84,7 @@ func (s *site) grains() []grains.Kind {
 
 // mount adds all handlers.
 func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
-	mux.Handle("GET "+ownPaths+"/readyz", http.StripPrefix(ownPaths, statusOnly(running.Handler())))
+	mux.Handle("GET "+reservedPathPrefix+"/readyz", http.StripPrefix(reservedPathPrefix, statusOnly(running.Handler())))
 	if s.Silo.Region != nil {
 		mux.Handle("POST "+regionPath, running.RegionHandler())
 	}
@@ -97,9 +97,11 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 			return loginSettingError(err)
 		}
 
-		authenticate = l.Who
+		authenticate = l.Who // returns the principal of a request's bearer token
 		prefix = "user:"
 		mux.Handle("/login/", l)
+
+		// Edges serves devices and WebSocket clients. NoBlocks refuses the transactions that they would begin.
 		mux.Handle("/edge", running.Edges(authenticate, silo.EdgeConfig{Prefix: prefix, NoBlocks: true}))
 
 		if err := s.mountStaff(running, mux, l); err != nil {

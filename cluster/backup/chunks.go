@@ -90,7 +90,7 @@ var ledgerOrder = map[uint64][][]int{
 	5:  {{1}, {2}},           // variables
 	10: {{4}},                // past changes of variables
 	13: {{2}, {1}},           // devices
-	14: {{1}, {2}, {4}, {3}}, // receipts
+	14: {{1}, {2}, {4}, {3}}, // receipts, which record how far the changes of a device are processed
 }
 
 // readHeader reads the header of a record from h, and appends the record's sort key to key. body is how many bytes of the record

@@ -33,6 +33,7 @@ func (s *storage) seed(initialMembers []Server, seed *Seed) error {
 		return fmt.Errorf("consensus: bootstrapping the log: %w", err)
 	}
 
+	// A capture (fsm.go) is a snapshot that has yet to be written. Persist writes it to the sink.
 	return (&capture{
 		point:    logPoint{position: seed.Position, index: 1, term: 1},
 		state:    seedCapture(seed.State),

@@ -6,9 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower starts an election when it has had no contact with a leader for Config.Heartbeat. A group that has just been bootstrapped
-// has no leader to wait for, and neither has a group with one voter. So Open starts their elections at once, with the functions
-// in this file. If that fails, the usual timeout still starts an election.
+// A follower starts an election when it has had no contact with a leader for the heartbeat timeout, Config.Heartbeat. A group that
+// has just been bootstrapped has no leader to wait for, and neither has a group with one voter. So Open starts their elections at
+// once, with the functions in this file. If that fails, the usual timeout still starts an election.
 
 // triggerFirstElection tells the first initial member, in id order, to start an election as soon as a majority is reachable. Only
 // the second initial member sends that request, because a second request could depose a leader that is already elected.

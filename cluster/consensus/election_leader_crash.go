@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Followers wait Config.Heartbeat or longer before they conclude that their leader is gone. If the leader's process has crashed,
-// two shortcuts avoid that wait. Both look for a majority of voters that have no leader, and let the voter with the longest log
-// start an election, as in a leadership transfer:
+// Followers wait for the heartbeat timeout (Config.Heartbeat) or longer before they conclude that their leader is gone. If the
+// leader's process has crashed, two shortcuts avoid that wait. Both look for a majority of voters that have no leader, and let the
+// voter with the longest log start an election, as in a leadership transfer:
 //
 //   - The leader restarts before its followers time out. If Config.Crashed is set, the restarted replica then tells a successor
 //     to start an election. It is not the candidate itself, because it must apply its log first, and may lack entries that it

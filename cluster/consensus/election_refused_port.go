@@ -9,9 +9,9 @@ import (
 )
 
 // When a leader's process dies, its host closes the connections to the followers, and refuses new ones. So a voter dials its
-// leader whenever an accepted connection ends. If the connection is refused, the voter counts as leaderless for Config.Heartbeat,
-// and asks the other voters whether they are leaderless too. If a majority is, the voter with the longest log starts an election
-// at once (election_leader_crash.go).
+// leader whenever an accepted connection ends. If the connection is refused, the voter counts as leaderless for one heartbeat
+// timeout (Config.Heartbeat), and asks the other voters whether they are leaderless too. If a majority is, the voter with the longest
+// log starts an election at once (election_leader_crash.go).
 //
 // A refused connection does not prove that the leader is dead, because a firewall may have refused it. So a majority is required,
 // and no silo's lease is shortened. Voters of release 0.5 do not check for refused connections. They count as leaderless only

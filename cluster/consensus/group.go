@@ -21,6 +21,9 @@ import (
 
 // Open assembles a replica: transport, storage, the adapter of the FSM (fsmAdapter), raft itself, and the queue of proposals. It
 // then starts the background goroutines, and Close stops them. This file also has Config, and the calls that propose and read.
+//
+// Several of this package's entries are packed into one entry of raft's log, a batch. A position is the sequence number of one of this
+// package's entries, and differs from raft's index.
 
 // Server identifies one replica.
 type Server struct {
@@ -105,7 +108,7 @@ type Config struct {
 	// Heartbeat. All groups with the same Beat send theirs at the same moment, so
 	// a process wakes once for them. Default: a quarter of Heartbeat.
 	Beat time.Duration
-	// Lull suspends heartbeats and elections while a test skips idle time. It is for groups on a Network.
+	// Lull suspends heartbeats and elections while a test skips idle time, which is called an idle period. It is for groups on a Network.
 	Lull *idle.Clock
 	// Routine is set if the entries are themselves periodic work, and so do not prevent an idle period from beginning.
 	Routine bool
@@ -133,7 +136,7 @@ type Config struct {
 
 	// wrapLog lets tests make the log's storage fail or wait.
 	wrapLog  func(raft.LogStore) raft.LogStore
-	disabled safetySwitches
+	disabled safetySwitches // lets tests turn safety rules off
 	// skipFirstElection lets tests keep a new group without a leader: see triggerFirstElection.
 	skipFirstElection bool
 }

@@ -9,9 +9,9 @@ import (
 // An idle period is simulated time that a test lets pass while periodic work is suspended (Config.Lull). Only groups on a Network
 // have them. Raft's own timers keep running: a leader would step down for lack of responses, and a follower would start an
 // election. So for each idle period this file blocks the leader's main loop, and gives the other replicas a timeout that outlasts
-// the period.
+// the period. Lull.Begun signals the start of a period, and Lull.Await and AwaitBeat wait for its end.
 
-// followIdlePeriods keeps raft quiet during each idle period, until the group closes.
+// followIdlePeriods suspends raft's timeouts during each idle period, until the group closes.
 func (g *Group) followIdlePeriods() {
 	for {
 		select {

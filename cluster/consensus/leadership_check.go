@@ -29,8 +29,8 @@ type checkRound struct {
 }
 
 // confirmIdle returns the applied position, if no entry is waiting or in flight and a majority confirms that this replica is the
-// leader. g.confirmedTerm is the last term in which this replica was a confirmed leader. The round must confirm the term that was
-// read at the start. tuning.Values.QuestionTime bounds a round; 0 disables this path.
+// leader. g.confirmedTerm is the last term in which this replica, as the leader, applied the term's first batch of entries. The
+// round must confirm the term that was read at the start. tuning.Values.QuestionTime bounds a round; 0 disables this path.
 func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
 	// The order of these reads matters: if this term's leader has nothing in flight now, it has applied all that was committed.
 	term := g.confirmedTerm.Load()
@@ -40,7 +40,9 @@ func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
 
 	checks := &g.leaderChecks
 	checks.mu.Lock()
-	if checks.running && g.transport.distant.Load() { // the next round would begin up to a round trip later, whereas a batch is sent now
+
+	// With distant (high-latency) followers, the next round would begin up to a round trip later, whereas a batch is sent now.
+	if checks.running && g.transport.distant.Load() {
 		checks.mu.Unlock()
 		return 0, false
 	}

@@ -77,7 +77,7 @@ func (g *Group) transferLeadership(eligible func(raft.ServerID) bool) error {
 	select {
 	case s := <-ready:
 		cancel()
-		faults.Pause("raft/successor-caught-up")
+		faults.Pause("raft/successor-caught-up") // the simulator may inject a delay here
 		return g.yieldTo(s, term)
 	case <-g.closed:
 		return ErrClosed

@@ -77,8 +77,9 @@ func (l *asyncLog) StoreLogs(entries []*raft.Log) error {
 		return err
 	}
 
-	// An open pipeline means that a follower can be sent the entries during the sync. Only batches are written asynchronously: a
-	// configuration has effects as soon as it is stored (trackedLog.StoreLogs). Tests can turn this off with tuning.Values.SendAhead.
+	// An open pipeline (a stream of AppendEntries requests) means that a follower can be sent the entries during the sync. Only
+	// batches (raft.LogCommand) are written asynchronously: a configuration has effects as soon as it is stored
+	// (trackedLog.StoreLogs). Tests can turn this off with tuning.Values.SendAhead.
 	async := tuning.Get().SendAhead && l.isLeader() && l.transport.pipelines.Load() > 0
 	if len(entries) == 0 || !async || slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
 		return l.LogStore.StoreLogs(entries)

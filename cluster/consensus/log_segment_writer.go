@@ -45,7 +45,7 @@ func (w *checkedWriter) Append(entries []types.LogEntry) error {
 	w.mu.RUnlock()
 
 	if err == nil {
-		err = w.sealIfWanted() // a purge may want the file to end here (purge.go)
+		err = w.sealIfWanted() // an erasure of data may need the file to end here, so that it can be deleted (purge.go)
 	}
 	if err == nil {
 		w.swapInReader()

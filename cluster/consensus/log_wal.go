@@ -74,8 +74,8 @@ type raftLog struct {
 	dir   string
 	files *logFiles
 
-	entryFormat func(entry []byte) int // Config.Form
-	identity    *Store                 // nil if formats are not recorded
+	entryFormat func(entry []byte) int // Config.Form: returns the format version of an entry
+	identity    *Store                 // the store in which the newest format is recorded; nil if it is not recorded
 
 	// recent caches the last entries, by their index modulo its size. Raft reads each entry again to send it, to send the next
 	// entry, and to apply it. raft.LogCache is not used, because it hides the types of errors.

@@ -157,7 +157,7 @@ func (g *Group) checkMembership() {
 	defer tick.Stop()
 
 	for {
-		g.cfg.Lull.Await(g.closed)
+		g.cfg.Lull.Await(g.closed) // waits only while a test skips idle time
 		select {
 		case <-tick.C:
 			backoff.Align(tick, 5*g.cfg.Heartbeat)
@@ -197,7 +197,7 @@ type memberTracker struct {
 	store    *Store // nil if the membership is not persisted
 	disabled safetySwitches
 	// canRejoin is Config.Returns: a removed store may be added again. Then joinedAt is the version passed to the last
-	// Store.Recall, if that is later than the configuration that first listed this store.
+	// Store.Recall, which readmits the store, if that is later than the configuration that first listed this store.
 	canRejoin bool
 
 	mu        sync.Mutex
@@ -231,7 +231,7 @@ func (r *memberTracker) open(index uint64, conf raft.Configuration, listedAt uin
 	r.atOpen = Members{Version: index, List: membersOf(conf)}
 	r.atOpen.Self = statusIn(r.atOpen, r.self)
 
-	return r.markBegun()
+	return r.markLogNonEmpty()
 }
 
 func statusIn(m Members, id string) Standing {
@@ -305,11 +305,11 @@ func (r *memberTracker) onAppended(index uint64, conf raft.Configuration) error 
 	}
 
 	r.listedAt = max(r.listedAt, index)
-	return r.markBegun()
+	return r.markLogNonEmpty()
 }
 
-// markBegun durably records that this store's log is not empty.
-func (r *memberTracker) markBegun() error {
+// markLogNonEmpty durably records that this store's log is not empty.
+func (r *memberTracker) markLogNonEmpty() error {
 	if r.store == nil || r.store.currentState().Begun {
 		return nil
 	}
@@ -349,7 +349,7 @@ func (r *memberTracker) onCommitted(index uint64, conf raft.Configuration) error
 		r.joined = true
 		r.joinedAt = max(r.joinedAt, index)
 		err = r.save(func(st *storeState) { st.ClusterID, st.JoinedAt, st.Begun = st.Joining, r.joinedAt, true })
-		// A replay also includes the configurations from before this store joined. They do not list it either, but are not a removal.
+	// A replay also includes the configurations from before this store joined. They do not list it either, but are not a removal.
 	case next.Self == Waiting && r.joined && index > r.joinedAt && (!r.canRejoin || index > r.listedAt):
 		err = r.markRemoved()
 	}

@@ -13,7 +13,8 @@ import (
 
 // This file implements membership changes, which the leader makes one store at a time. Add, Promote, Demote and Remove all call
 // changeMembers. It takes Group.changeLock, checks that the caller has seen the newest configuration, and submits the change to
-// raft. The caller decides which stores should be members or voters.
+// raft. The caller decides which stores should be members or voters. Config.disabled has the switches with which tests turn safety
+// rules off.
 
 // MembersChanged reports that a change was based on an outdated configuration. Nothing was done: call Members, and decide again.
 type MembersChanged struct {

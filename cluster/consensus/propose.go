@@ -17,7 +17,7 @@ import (
 // This file is the leader's queue of proposals. Group.Submit and Group.Queue add a Pending from any goroutine. The goroutine
 // run packs the waiting entries into a batch (batch.go) and hands it to raft. One goroutine for each batch waits for raft's
 // answer, and resolves the batch's entries. A ReadIndex may wait in the same queue: it adds no entry, and gets the position
-// after its batch.
+// after its batch. A position is the sequence number of an entry, in the order in which entries are applied.
 
 const (
 	// maxBatchBytes limits the size of a batch. A single entry may be larger.
@@ -95,17 +95,17 @@ type batch struct {
 // queue packs waiting entries into batches and submits them to raft.
 //
 // One goroutine (run) submits, so batches enter raft's log in queue order. There is no timer: all entries that are waiting when
-// the previous batch returns form the next batch, so in an idle group an entry is submitted alone. With distant followers, a
-// batch waits only if maxDistantBatches are in flight.
+// the previous batch returns form the next batch, so in an idle group an entry is submitted alone. With distant (high-latency)
+// followers, a batch waits only if maxDistantBatches are in flight.
 type queue struct {
 	apply  func(data []byte, timeout time.Duration) raft.ApplyFuture
 	ready  func() error // returns nil to submit, errUnconfirmed to wait for a wake-up, or the error to fail waiting entries with
 	leader func() Server
 
-	amend       func(entries [][]byte, first int) bool // Config.Amend
+	amend       func(entries [][]byte, first int) bool // Config.Amend: may rewrite entries just before they are appended
 	amendBuffer [][]byte                               // reused for the argument of amend; only run uses it
 
-	commits *commitFeed  // nil without Config.Prompt
+	commits *commitFeed  // announces commits to the followers at once; nil without Config.Prompt
 	distant *atomic.Bool // points to transport.distant; nil if followers are never distant
 
 	wake    chan struct{} // capacity 1: a pending wake-up covers all that came before it
@@ -122,7 +122,7 @@ type queue struct {
 	batches, packedEntries uint64 // for Stats
 }
 
-// errUnconfirmed means that this replica is the leader, but is not confirmed yet.
+// errUnconfirmed means that this replica is the leader, but is not confirmed yet: it has not applied the first batch of its term.
 var errUnconfirmed = errors.New("leader's first entry is not applied yet")
 
 func (q *queue) add(p *Pending) error {
@@ -203,8 +203,8 @@ func (q *queue) submitBatch() bool {
 		q.failWaiting(err)
 		q.mu.Unlock()
 		return false
-		// The leader is not confirmed yet, is transferring leadership, or has too many batches in flight. run is woken when each of
-		// these conditions ends.
+	// The leader is not confirmed yet, is transferring leadership, or has too many batches in flight. run is woken when each of
+	// these conditions ends.
 	case err != nil, q.paused, !q.hasCapacity():
 		q.mu.Unlock()
 		return false
@@ -316,7 +316,8 @@ func (q *queue) resolveBatch(b *batch, out batchOutcome, err error) {
 	}
 	q.inFlight = slices.Delete(q.inFlight, i, i+1)
 
-	// No further batch will carry this commit to the followers, so tell them now (transport_commits.go).
+	// No further batch will carry this commit to the followers, so tell them now (transport_commits.go). Tests can turn this off
+	// with tuning.Values.TellCommits.
 	if err == nil && len(q.waiting) == 0 && q.commits != nil && !q.commits.isBatchExpected() && tuning.Get().TellCommits {
 		q.commits.announce(out.term, out.index)
 	}

@@ -95,7 +95,7 @@ var errUnanswered = errors.New("the context ended before the entry was applied")
 // Queue queues entries of bundles in the given order and all at once, so that they share a batch if they fit in one.
 func (g *Group) Queue(entries []*Pending) {
 	err := g.checkProposable()
-	// The entries wait in the queue until the new leader is confirmed.
+	// The entries wait in the queue until the new leader has applied the first batch of its term.
 	if errors.Is(err, errUnconfirmed) {
 		err = nil
 	}

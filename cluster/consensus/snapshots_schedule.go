@@ -113,9 +113,9 @@ func (g *Group) takeSnapshots() {
 			continue
 		}
 
-		faults.Pause("raft/snapshot-due")
+		faults.Pause("raft/snapshot-due")    // the simulator may inject a delay here
 		if err := g.Snapshot(); err != nil { // raft has logged it
-			faults.Probe("raft/snapshot-failed")
+			faults.Probe("raft/snapshot-failed") // a coverage point for the simulator
 			select {
 			case <-time.After(snapshotRetryDelay):
 			case <-g.closed:

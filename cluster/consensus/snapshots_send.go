@@ -121,7 +121,7 @@ func (r *snapshotReader) Close() error {
 
 	// After a complete transfer, keep the log for twice as long as the transfer took.
 	if lastRead, pinned := r.store.readers[r]; pinned && r.complete {
-		faults.Probe("raft/checkpoint-sent")
+		faults.Probe("raft/checkpoint-sent") // a coverage point for the simulator
 		r.store.retainUntil[r.meta.Index] = time.Now().Add(max(minCatchUpTime, 2*lastRead.Sub(r.opened)))
 	}
 	delete(r.store.readers, r)

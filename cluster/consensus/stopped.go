@@ -20,6 +20,8 @@ import (
 )
 
 // This file reads the directory of a stopped silo, to recover from a lost quorum. Nothing here changes that directory.
+//
+// An entry of Raft's log holds a batch of the state machine's entries. An index counts the former, and a position the latter.
 
 // Lock locks a data directory until unlock is called. It fails with *InUse.
 func Lock(dir string) (unlock func() error, err error) { return lock(disk.OS, dir) }

@@ -162,6 +162,8 @@ func (s *storage) initEmptyLog(cfg Config) error {
 	if err != nil || end.index > 0 {
 		return err
 	}
+
+	// Begun records that the log has had entries. Only tests turn this check off, with disabled.votes.
 	if cfg.Identity != nil && cfg.Identity.currentState().Begun && !cfg.disabled.votes.On() {
 		return &Damaged{Dir: cfg.Dir, Cause: errors.New("the log of this store is lost: what it acknowledged and whom it voted for is not known")}
 	}

@@ -40,7 +40,7 @@ type Store struct {
 	mu    sync.Mutex
 	state storeState
 	addrs []string          // the list that was passed to Found; nil before that
-	parts map[string]*Store // the open sub-stores, by name (store_part.go)
+	parts map[string]*Store // the open sub-stores, one for each additional Raft group, by name (store_part.go)
 
 	incarnations *incarnations
 }
@@ -85,8 +85,8 @@ func (s storeState) check() error {
 		return fmt.Errorf("%s has no format, or is incomplete", storeFile)
 	case isJoiner && (isInitialMember || s.Promise != nil):
 		return fmt.Errorf("%s bootstraps a cluster and joins one", storeFile)
-		// Initial members require a cluster. A cluster requires initial members, or a promise to join it. Only a member can be
-		// removed.
+	// Initial members require a cluster. A cluster requires initial members, or a promise to join it. Only a member can be
+	// removed.
 	case isInitialMember && s.ClusterID == "",
 		!isInitialMember && s.ClusterID != "" && s.ClusterID != s.Joining,
 		s.Removed && s.ClusterID == "":

@@ -78,8 +78,8 @@ func (e *OldCopy) Error() string {
 		where, e.Copy.Store, e.Known.Addr, time.Unix(0, int64(e.Known.Mark)).UTC().Format(time.DateTime), e.Copy.Store)
 }
 
-// incarnations is what a store remembers of its own incarnation and of those of other stores. A store shares it with its sub-stores
-// (see Store.Part).
+// incarnations is what a store remembers of its own incarnation and of those of other stores. A store shares it with its sub-stores,
+// which belong to its additional Raft groups (see Store.Part).
 type incarnations struct {
 	fsys disk.FS
 	dir  string // empty: in memory

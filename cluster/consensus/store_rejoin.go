@@ -10,6 +10,8 @@ import (
 // A group may have replicas on only some of a cluster's silos, and move them: see [Config.Returns]. A store that was removed from
 // such a group keeps its log, its term and its vote, and resumes from them when it is added again. If it started from scratch, a
 // replica that missed the removal could win its vote, and become a second leader.
+//
+// A sub-store, which the API calls a part, is a store's identity in one additional Raft group, in a subdirectory (store_part.go).
 
 // KeptPart is like Part, for a group whose replicas move among the silos. The store records that it has the sub-store, and KeptPart
 // returns *Damaged if the sub-store is later lost.

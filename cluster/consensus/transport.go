@@ -23,10 +23,10 @@ import (
 )
 
 // Two layers connect the replicas. The type stream, a raft.StreamLayer, opens and accepts the connections. Each connection passes
-// through Config.Guard and then the hello exchange, which rejects other clusters and removed stores. transport wraps raft's
-// NetworkTransport on top of that, and records the peers' heartbeat responses. Raft calls it from many goroutines. Its other
-// methods are in transport_dial.go, transport_receive.go, transport_pipeline.go, transport_idle.go, transport_distant.go,
-// election_refused_port.go, snapshots_resume.go and transport_idle_conns.go.
+// through Config.Guard, which authenticates it, and then the hello exchange, which rejects other clusters and removed stores.
+// transport wraps raft's NetworkTransport on top of that, and records the peers' heartbeat responses. Raft calls it from many
+// goroutines. Its other methods are in transport_dial.go, transport_receive.go, transport_pipeline.go, transport_idle.go,
+// transport_distant.go, election_refused_port.go, snapshots_resume.go and transport_idle_conns.go.
 
 // transport wraps raft's network transport, over connections that are restricted to one cluster.
 type transport struct {
@@ -46,12 +46,12 @@ type transport struct {
 	pipelines         atomic.Int64  // the number of open pipelines
 	heartbeatInterval time.Duration // Config.Beat
 	repeatInterval    time.Duration // how often an idle leader repeats the commit index: see pipeline.isRedundant
-	idleClock         *idle.Clock   // Config.Lull: see idle_period.go
+	idleClock         *idle.Clock   // Config.Lull: suspends requests while a test skips idle time (an idle period), see idle_period.go
 	commits           commitFeed    // the last commit to announce: see transport_commits.go
 	logEnd            logEnd        // wakes idle pipelines: see transport_idle.go
 	heartbeatFailures atomic.Uint64 // the number of failed heartbeats
 	allowDistant      bool          // Config.Distant
-	distant           atomic.Bool   // some follower is distant: see transport_distant.go
+	distant           atomic.Bool   // some follower has a long round-trip time: see transport_distant.go
 
 	lastInterruptAt atomic.Int64 // the last heartbeat time at which awaitHeartbeatTime called interruptWait, in Unix nanoseconds
 
@@ -173,7 +173,7 @@ func addressOf(id raft.ServerID, peer raft.ServerAddress) string {
 // lag for several more seconds. So such a call does not fail at once: it waits until the peer next answers a heartbeat, and is
 // then retried.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	t.idleClock.AwaitBeat(t.quit)
+	t.idleClock.AwaitBeat(t.quit) // waits only during an idle period
 	isHeartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if isHeartbeat {
 		// Heartbeats wait for the next multiple of Config.Beat (transport_idle.go), and overlap while followers are distant
@@ -462,8 +462,7 @@ func (s *stream) receive(c *trackedConn) {
 		remote := c.RemoteAddr().String()
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
 			level = slog.LevelDebug // the other end went away first
-			// ignore the address, because each connection has a different port
-		} else if !s.refusalThrottle.shouldLog(strings.ReplaceAll(err.Error(), remote, "")) {
+		} else if !s.refusalThrottle.shouldLog(strings.ReplaceAll(err.Error(), remote, "")) { // without the address: each connection has a different port
 			level = slog.LevelDebug
 		}
 

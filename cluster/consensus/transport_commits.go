@@ -6,9 +6,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// This file implements Config.Prompt. Raft tells a follower of a commit only with the next entries, or after Config.CommitLag.
-// With Prompt, queue.resolveBatch announces a commit if no entry waits. The goroutine sendCommits of each follower's pipeline
-// then sends a request without entries at once. Raft would send the same request later, and pipeline.isRedundant drops that one.
+// This file implements Config.Prompt, which makes a leader announce its commits at once.
+//
+// Raft tells a follower of a commit only with the next entries, or after Config.CommitLag. With Prompt, queue.resolveBatch announces a
+// commit if no entry waits. The goroutine sendCommits of each follower's pipeline then sends an AppendEntries request without entries
+// at once. Raft would send the same request later, and pipeline.isRedundant drops that one.
 
 // commit is a batch that this replica has applied as the leader of its term. So it is durable here too.
 type commit struct {

@@ -14,7 +14,8 @@ import (
 
 // This file opens the outgoing connections of a replica. Raft dials through stream.Dial (transport.go), which calls dialPeer. A
 // peer is identified by its store id and its address. dialPeer tries the address where the store was last reached, and then the
-// address in the log. Each connection passes through Config.Guard, and then sends the hello message.
+// address in the log. Each connection passes through Config.Guard, which authenticates it. It then sends the hello message, which has
+// the ids of the cluster and of this store.
 
 // peerName returns "<id> at <addr>", the name by which raft dials a peer. Raft pools connections by that name, and a connection
 // may lead to a store's new address. If it were pooled by the old address alone, it would also serve the next store at that

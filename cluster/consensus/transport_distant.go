@@ -7,11 +7,11 @@ import (
 )
 
 // A leader usually waits for a response before it sends more. Between regions that takes too long. So with Config.Distant, while
-// a follower is distant, the leader overlaps three things:
+// a follower is distant (it has a long round-trip time, see updateDistant), the leader overlaps three things:
 //
 //   - Heartbeats. TCP retransmits a lost packet after a round trip plus 200 ms. Together with the wait for the previous response,
-//     that exceeds Config.Heartbeat, so one lost packet would make the leader look dead. A heartbeat is sent every Config.Beat,
-//     on another connection if the previous heartbeat is still unanswered.
+//     that exceeds the heartbeat timeout (Config.Heartbeat), so one lost packet would make the leader look dead. A heartbeat is sent
+//     in every heartbeat interval (Config.Beat), on another connection if the previous heartbeat is still unanswered.
 //   - Batches. Otherwise an entry would wait for the round trip of the batch before it, and then for its own.
 //   - The requests that carry the batches and their commits.
 

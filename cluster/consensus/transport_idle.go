@@ -18,7 +18,7 @@ import (
 // the content of the last request without entries; and repeatAt, the time at which that request is to be repeated. sendLock
 // guards the last two. Each failed heartbeat increments the transport's heartbeatFailures, and wakes its logEnd.
 
-// awaitHeartbeatTime waits for the first multiple of Config.Beat after a peer's last response.
+// awaitHeartbeatTime waits for the first multiple of the heartbeat interval (Config.Beat) after a peer's last response.
 func (t *transport) awaitHeartbeatTime(id raft.ServerID) {
 	due := t.contact(id).at.Truncate(t.heartbeatInterval).Add(t.heartbeatInterval)
 	wait := min(time.Until(due), t.heartbeatInterval) // the wall clock may have been changed

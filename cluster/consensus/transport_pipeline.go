@@ -130,7 +130,7 @@ func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.Appe
 		return nil, nil
 	}
 
-	p.transport.idleClock.AwaitBeat(p.transport.quit)
+	p.transport.idleClock.AwaitBeat(p.transport.quit) // waits only while a test skips idle time
 	trimRequest(r)
 	p.transport.asyncLog.capCommitIndex(r)
 	p.sendLock <- struct{}{}

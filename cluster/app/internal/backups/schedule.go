@@ -41,8 +41,11 @@ type Schedule struct {
 	Operate func(context.Context) (Operator, error) // connects to this silo as an administrator
 	Log     *slog.Logger
 
-	backupFailure, pruneFailure wire.Failing // whether the last backup, and the last deletion of old ones, have failed
-	othersDownSince             time.Time    // since when all silos with a schedule and a lower address have been down; only Run uses it
+	// backupFailure and pruneFailure track whether the last backup, and the last deletion of old ones, have failed. Their method Note
+	// records the result of an attempt, and Report raises a health warning while the failure lasts.
+	backupFailure, pruneFailure wire.Failing
+
+	othersDownSince time.Time // since when all silos with a schedule and a lower address have been down; only Run uses it
 
 	mu   sync.Mutex
 	last finishedBackup // zero while there is no backup, or another silo backs up
@@ -172,7 +175,7 @@ func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID st
 func (s *Schedule) anotherBacksUp(r *cluster.Report, addr string) bool {
 	before := slices.DeleteFunc(slices.Clone(r.Silos), func(other cluster.SiloReport) bool {
 		_, hasSchedule := other.Labels[Label]
-		return !hasSchedule || other.Addr >= addr || other.Log == cluster.LogNone
+		return !hasSchedule || other.Addr >= addr || other.Log == cluster.LogNone // LogNone: its store is not a member of the cluster
 	})
 	if len(before) == 0 || slices.ContainsFunc(before, func(other cluster.SiloReport) bool { return other.State != "dead" }) {
 		s.othersDownSince = time.Time{}
@@ -249,6 +252,7 @@ func (s *Schedule) Examine(f *wire.Findings) {
 	}
 
 	if !s.last.taken.IsZero() {
+		// Figure adds a metric.
 		f.Figure("martinelli_backup_age_seconds", "The age of the newest scheduled backup, on the silo that takes them.", time.Since(s.last.taken).Seconds())
 	}
 }
