@@ -18,6 +18,9 @@ import (
 // with a key prefix. A bulletin is the signed revocation list, and the authority is the cluster's public key. A receipt is the
 // ledger's record of how many changes of a device it has processed. A locator is a hash that identifies a scope without revealing
 // its name. High-water marks identify the states of a cluster from which some data is derived.
+//
+// In a Statement, Lineage is the ledger's position with the restore epochs that led to it, and At is the time of signing. Ties
+// lists the other variables that groups have changed together with this one, and Grouped the kinds of variables that groups change.
 
 const (
 	// MaxScopes limits the number of scopes that one device shares.
@@ -118,19 +121,18 @@ func Overreaches(run crdt.Run, seen uint64, r commit.Receipt) (applied bool) {
 	return applied
 }
 
-// Statement is what a silo signs about a variable: a state, and which changes of devices that state contains. Ties lists the other
-// variables that groups have changed together with this one.
+// Statement is what a silo signs about a variable: a state, and which changes of devices that state contains.
 //
 //pb:options append=*Append decode=*DecodeStatement
 type Statement struct {
 	Variable wire.ID       `pb:"1=Kind 2=Key"`
-	Lineage  []grant.Point `pb:"3,enc=.Append,dec=grant.DecodePoint,type=grant.Point"` // the ledger's position, and its restore epochs
-	At       int64         `pb:"4"`                                                    // when it was signed
-	Hash     []byte        `pb:"5"`                                                    // the hash of the state
-	Receipts []Receipt     `pb:"6"`                                                    // without the reasons of refusals
-	Past     []byte        `pb:"7"`                                                    // a device.Past with the high-water marks of the state
+	Lineage  []grant.Point `pb:"3,enc=.Append,dec=grant.DecodePoint,type=grant.Point"`
+	At       int64         `pb:"4"`
+	Hash     []byte        `pb:"5"` // the hash of the state
+	Receipts []Receipt     `pb:"6"` // without the reasons of refusals
+	Past     []byte        `pb:"7"` // a device.Past with the high-water marks of the state
 	Ties     commit.Ties   `pb:"8,omitempty,enc=.Append,dec=commit.DecodeTies,type=commit.Ties"`
-	Grouped  string        `pb:"9"` // the kinds that groups change (a device.Kinds), if Ties is not empty
+	Grouped  string        `pb:"9"` // the cluster's device.Kinds, if Ties is not empty
 }
 
 // Head returns the point in the ledger's history that the statement describes.
