@@ -6,9 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// In this file, the base of a variable is the device's copy of it as the silos have it. A delta from the silo is staged (buffered)
-// until it may be merged into the base. A first copy is a base that arrives while the device has none. A range is the set of
-// variables whose keys have a prefix that the device holds.
+// See doc.go for the terms that this file uses.
 
 // cuts decides when the bases may advance, so that the application sees each group atomically.
 //

@@ -7,10 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A first copy is a base that arrives while the device has none. A receipt is the ledger's record of which of a
-// device's changes to a variable it has processed. A novelty is the part of a delta that was new to a state. The cut is the ledger
-// position up to which all bases contain all groups. A statement is a snapshot of a variable that a silo has signed.
+// See doc.go for the terms that this file uses.
 
 // bases advances the bases of the variables, and removes from the logs the changes that the bases then contain.
 //

@@ -12,9 +12,7 @@ import (
 // The application makes a change in two steps. Make prepares and numbers the change, and returns its record. Until the host has
 // written that record, the change is a draft. Stored then appends it to its log, where it is shown and can be sent.
 //
-// In this file, the log of a variable contains its pending changes. An opening is the random name under which a device makes
-// changes during one run, and a sequence is the numbered changes of one opening to one variable. The host is the code that drives
-// the Machine.
+// See doc.go for the terms that this file uses.
 
 // Make prepares a change, and returns its record. The host writes the record durably, after all records that it has taken before,
 // and then calls Stored or NotStored. The record has no key if the operation changes nothing.

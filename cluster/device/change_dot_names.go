@@ -13,7 +13,7 @@ import (
 // change that is redone after a refusal, or is moved to a newer opening (renewed, see push_renewal.go), gets new dots. This file
 // maps old names to new ones, and rewrites operations with such a map. A crdt.Run is a range of dots of one actor.
 //
-// In this file, an opening is the random name under which a device makes changes during one run.
+// See doc.go for the terms that this file uses.
 
 // dotMap maps the dots of one variable to their new names. Its keys are the old actors.
 type dotMap map[crdt.Actor][]move

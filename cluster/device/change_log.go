@@ -13,10 +13,7 @@ import (
 // entries through changeLogs, which assigns positions and ordinals, keeps the records and the totals consistent, and notifies queue
 // and groupOrder. The exported methods report those totals to the host.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it. A draft is a change that has not been
-// stored yet. An ordinal is an in-memory number that orders the pending changes of all variables. A sequence is the numbered
-// changes that a device has made to one variable during one run. A resubmission is a change that waits to be pushed again, to a
-// cluster that has lost it. The host is the code that drives the Machine.
+// See doc.go for the terms that this file uses.
 
 // changeLogs keeps the pending changes, both in the logs of their variables and in the store. It counts them and their bytes.
 type changeLogs struct {

@@ -9,9 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A receipt is the ledger's record of which changes of a sequence it has processed. A draft is a change that has not
-// been stored yet. A statement is a snapshot of a variable that a silo has signed.
+// See doc.go for the terms that this file uses.
 
 // openings names the changes of this device. An opening is a random name that is chosen at each start. Opening.Born is its creation
 // time. A change is numbered within its sequence, which is identified by its opening and its variable. So two copies of a store

@@ -16,10 +16,7 @@ import (
 // a new change, with new dots. Other refused changes may have observed the old dots, so the mapping is stored until no refusal is
 // left.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run. A draft is a change that has not
-// been stored yet. A store starts over when it discards its copies and pending changes, because it has connected to another cluster
-// or principal, or to a cluster that was rolled back. The host is the code that drives the Machine.
+// See doc.go for the terms that this file uses.
 
 // Refused is a change of this store that has been removed from its log, and is not known to have had an effect.
 type Refused struct {

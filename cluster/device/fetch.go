@@ -2,8 +2,7 @@ package device
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// In this file, the base of a variable is the device's copy of it as the silos have it. The cut is the ledger position up to which
-// all bases contain all groups.
+// See doc.go for the terms that this file uses.
 
 // fetcher asks the silo for the variables that are stale, which means that their bases may lack some of the silo's data. It sends
 // a digest of each base. The silo answers with what the base lacks, and sends the changes of the variable from then on.

@@ -7,7 +7,7 @@ import "github.com/martinelli-go/martinelli/grains/wire"
 // If the base then has the same hash but a different checksum, the device fetches the whole variable, and the join keeps the more
 // complete encoding.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it.
+// See doc.go for the terms that this file uses.
 
 // maxAudits limits how often a device asks for a checksum while concurrent writes keep the hashes from being equal.
 const maxAudits = 3

@@ -11,8 +11,7 @@ import (
 // base. After a restart they are staged again, and the next fetch asks only for what base and chunks together lack. The chunks are
 // a cache: any of them may be lost.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it. A delta from the silo is staged (buffered)
-// until it may be merged into the base.
+// See doc.go for the terms that this file uses.
 
 func chunkKey(id wire.ID, number uint64) string {
 	return string(chunkPrefix) + deltaKey(id, number)[1:]

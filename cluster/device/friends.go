@@ -19,13 +19,7 @@ import (
 // loads its records, and dispatches each message from a friend to the components (Receive). The Machine calls step from each Take,
 // through friendHooks. doc.go lists the components.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A statement is a snapshot of a variable that a silo has signed, with receipts that tell which changes it contains. A
-// unit is one change or one group, which its author signs as a whole. The layer of a variable consists of the changes from friends
-// that no statement covers yet. A sweep is the garbage collection of the friends' changes that are no longer pending. An opening is
-// the random name under which a device makes changes during one run. Among friends, a hash stands for an opening, and is called its
-// alias. A grant is a silo's signed permission to exchange a scope, which is a variable or a key prefix. An inventory is a message
-// that tells a friend what the device already has. The host is the code that drives the Machine.
+// See doc.go for the terms that this file uses.
 
 // FriendsConfig configures Friends. The device's key is generated with the machine's Config.Random, so that function must be
 // unpredictable.

@@ -15,11 +15,7 @@ import (
 // method of the variable's type (see admitter). exchange.handleUnit calls admits after it has verified the signatures, and before
 // relay.accept.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A statement is a snapshot of a variable that a silo has signed, with receipts that tell which changes it contains. A
-// unit is one change or one group, which its author signs as a whole, and a member is one of its changes. An inventory is a message
-// that tells a friend what the device already has. verifier.Passes(check, ok) returns ok, unless a test has switched that check
-// off.
+// See doc.go for the terms that this file uses.
 
 // admitter is implemented by the types of package variable. Admit compares an operation with a state, and sets Admission.Refused
 // if the operation would not take effect, or would keep later operations from taking effect.

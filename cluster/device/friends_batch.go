@@ -24,13 +24,9 @@ import (
 // group dependency (see groupDepCheck.isSatisfied), together with all statements that depend on it. Whenever a statement is
 // dropped, l.needsInventory makes the device send another inventory later, and the friend offers the statement again.
 //
-// In this file, a base is the device's copy of a variable as the silos have it. The cut is the ledger position up to which all
-// bases contain all groups. v.requested means that a hold of v has been requested, whether or not its base has arrived.
+// See doc.go for the terms that this file uses.
 //
-// In this file, a statement is a snapshot of a variable that a silo has signed. A first copy is a base that arrives while the
-// device has none. A kind is grouped if a group has changed a variable of that kind. A range is the set of variables whose keys
-// have a prefix that the device holds. An inventory is a message that tells a friend what the device already has.
-// verifier.Passes(check, ok) returns ok, unless a test has switched that check off.
+// See doc.go for the terms that this file uses.
 
 // collect keeps a friend's statement until its batch has ended.
 func (x *exchange) collect(l *friendLink, next *pendingStatement) {

@@ -13,11 +13,7 @@ import (
 // such statements in the same step in which the bases advance (base_cut.go). For the statements that friends send, see
 // friends_batch.go.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A delta from the silo is staged (buffered) until it may be merged into the base. The cut is the ledger position up to
-// which all bases contain all groups. A kind is grouped if a group has changed a variable of that kind. A statement is a snapshot
-// of a variable that a silo has signed, with receipts that tell which changes it contains. A unit is one change or one group, which
-// its author signs as a whole.
+// See doc.go for the terms that this file uses.
 
 // pendingStatement is a statement that has been verified, but not applied yet.
 type pendingStatement struct {

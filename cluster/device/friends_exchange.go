@@ -17,10 +17,7 @@ import (
 // cannot use yet. Instead it sends another inventory later, and the friend offers the data again. Incoming statements go to
 // friends_batch.go, and incoming units go to relay (friends_relay.go).
 //
-// In this file, a statement is a snapshot of a variable that a silo has signed. A unit is one change or one group, which its author
-// signs as a whole. A sequence is the numbered changes that a device has made to one variable during one run. A grant is a silo's
-// signed permission to exchange a scope, which is a variable or a key prefix. verifier.Passes(check, ok) returns ok, unless a test
-// has switched that check off.
+// See doc.go for the terms that this file uses.
 
 // exchange runs the protocol between friends on each link. Both sides send a hello with their grants, and answer a hello with an
 // inventory of what they have. Each side then offers the statements and the units that the other lacks and may read.

@@ -5,9 +5,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A statement is a snapshot of a variable that a silo has signed. The cut is the ledger position up to which all bases
-// contain all groups. An ordinal is an in-memory number that orders the pending changes of all variables.
+// See doc.go for the terms that this file uses.
 
 // friendHooks holds the callbacks that are the only access that the components of a Machine have to Friends. Only NewFriends sets
 // it, so a web page that never calls NewFriends links none of the code of Friends.

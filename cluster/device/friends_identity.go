@@ -22,10 +22,7 @@ import (
 // In packages friend and grant, Bulletin is the revocation list, Authority is the cluster's public key, and Judge verifies signed
 // messages. A Veil contains the blinded form of a grant, in which a keyed hash replaces the name of the scope.
 //
-// In this file, a grant is a silo's signed permission to exchange a scope, which is a variable or a key prefix. An opening is the
-// random name under which a device makes changes during one run. Among friends, a hash stands for an opening, and is called its
-// alias. A sweep is the garbage collection of the friends' changes that are no longer pending. A unit is one change or one group,
-// which its author signs as a whole. verifier.Passes(check, ok) returns ok, unless a test has switched that check off.
+// See doc.go for the terms that this file uses.
 
 // identity is who the device is among friends, and what it may exchange with them. It contains the device's key, and what a silo
 // has signed for the device: a certificate, a grant for each shared scope, and the revocation list.

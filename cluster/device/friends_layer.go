@@ -13,10 +13,7 @@ import (
 // opening's alias. Once the change has been applied, it has a name that the ledger assigned. A removal must match the dot under
 // whichever name it is shown, so this file expands the dots that an operation has observed to all their names.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run. A statement is a snapshot of a
-// variable that a silo has signed, with receipts that tell which changes it contains. verifier.Passes(check, ok) returns ok, unless
-// a test has switched that check off.
+// See doc.go for the terms that this file uses.
 
 // layer joins the changes from friends into the state that a variable shows.
 func (ss *sharedSet) layer(v *variable) {

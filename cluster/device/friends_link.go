@@ -10,10 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// In this file, a statement is a snapshot of a variable that a silo has signed. A unit is one change or one group, which its author
-// signs as a whole. A sequence is the numbered changes that a device has made to one variable during one run. An inventory is a
-// message that tells a friend what the device already has. A grant is a silo's signed permission to exchange a scope, which is a
-// variable or a key prefix.
+// See doc.go for the terms that this file uses.
 
 // friendLink is one connection to a friend, or to a peer that may have friends too.
 type friendLink struct {

@@ -27,13 +27,7 @@ import (
 // has applied them, the unit exceeds its dependencies. Devices then drop the unit and silos postpone it, until its author signs it
 // again with the missing dependency.
 //
-// In this file, a unit is one change or one group, which its author signs as a whole, and a member is one of its changes. An
-// opening is the random name under which a device makes changes during one run, and a sequence is the numbered changes of one
-// opening to one variable. Among friends, hashes stand for an opening (its alias) and for a variable (its tag). A statement is a
-// snapshot of a variable that a silo has signed, with receipts that tell which changes it contains. The layer of a variable
-// consists of the changes from friends that no statement covers yet. To abandon a friend's change is to stop showing and forwarding
-// it. A sweep is the garbage collection of the friends' changes that are no longer pending. verifier.Passes(check, ok) returns ok,
-// unless a test has switched that check off.
+// See doc.go for the terms that this file uses.
 
 // dependencies returns the pending changes of other sequences that a change in a log depends on.
 func (us *unitIndex) dependencies(mem member) (deps []member) {

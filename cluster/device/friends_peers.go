@@ -14,10 +14,7 @@ import (
 // (dueWork.progress). If a statement does not arrive within statementTicks, the device ignores what that peer sends for that
 // variable.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it. A statement is a snapshot of a variable
-// that a silo has signed, with receipts that tell which changes it contains. The cut is the ledger position up to which all bases
-// contain all groups. A Share is a message to a peer about one variable. verifier.Passes(check, ok) returns ok, unless a test has
-// switched that check off.
+// See doc.go for the terms that this file uses.
 
 // backlogs queues the messages of a peer while they wait for a statement.
 //

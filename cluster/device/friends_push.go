@@ -16,10 +16,7 @@ import (
 // A change in the device's own logs that depends on a friend's change waits until the silos have the friend's change. The pusher
 // calls isBlocked for each entry.
 //
-// In this file, a unit is one change or one group, which its author signs as a whole, and a member is one of its changes. A
-// statement is a snapshot of a variable that a silo has signed. The layer of a variable consists of the changes from friends that
-// no statement covers yet. To abandon a friend's change is to stop showing and forwarding it. A parked variable is one whose
-// changes are kept out of the push queue.
+// See doc.go for the terms that this file uses.
 
 // nextPush returns a request with the oldest units of friends, or nil if none is due. It skips a unit that is processed, whose
 // author is postponed (authorRetryTick), or that would overtake a change on which it depends.

@@ -7,8 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 )
 
-// In this file, an inventory is a message that tells a friend what the device already has. A unit is one change or one group, which
-// its author signs as a whole. The host is the code that drives the Machine.
+// See doc.go for the terms that this file uses.
 
 // These constants rate-limit friends. Each message is charged to its sender's principal as an amount of time. Once a principal
 // has been charged more than burst, its messages are not read until the excess time has passed. The costs are several times what

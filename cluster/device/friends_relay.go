@@ -12,12 +12,7 @@ import (
 // Machine calls onLogged for each entry that is appended to a log, so that local changes and changes from friends have a single
 // order. Any component may request a sweep through dueWork, and Friends.step then runs it.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A unit is one change or one group, which its author signs as a whole, and a member is one of its changes. A sequence
-// is the numbered changes that a device has made to one variable during one run. A statement is a snapshot of a variable that a
-// silo has signed. The layer of a variable consists of the changes from friends that no statement covers yet. A sweep is the
-// garbage collection of the friends' changes that are no longer pending. An ordinal is an in-memory number that orders the pending
-// changes of all variables. verifier.Passes(check, ok) returns ok, unless a test has switched that check off.
+// See doc.go for the terms that this file uses.
 
 // relay keeps the changes from friends until a statement covers them. It accepts them, shows them, and limits their total size.
 // It also signs the changes in the logs for friends.

@@ -14,10 +14,7 @@ import (
 // base, and logs a new change if the base has an addition that the removal has missed, because the addition reached the ledger
 // after the removal.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run. Among friends, a hash stands for an
-// opening, and is called its alias. A statement is a snapshot of a variable that a silo has signed. To abandon a friend's change is
-// to stop showing and forwarding it. A sweep is the garbage collection of the friends' changes that are no longer pending.
+// See doc.go for the terms that this file uses.
 
 // removals completes the removals of this store that have missed an addition of a friend.
 //

@@ -15,13 +15,7 @@ import (
 // looks up those records, stores their statements, and uses a statement's receipts to tell which changes the base contains. It
 // also extends an operation with the ledger's names for the dots of friends that it has observed (translated).
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A statement is a snapshot of a variable that a silo has signed, with receipts that tell which changes it contains. A
-// unit is one change or one group, which its author signs as a whole. The layer of a variable consists of the changes from friends
-// that no statement covers yet. The cut is the ledger position up to which all bases contain all groups. An opening is the random
-// name under which a device makes changes during one run, and a sequence is the numbered changes of one opening to one variable.
-// Among friends, hashes stand for an opening (its alias) and for a variable (its tag). To abandon a friend's change is to stop
-// showing and forwarding it.
+// See doc.go for the terms that this file uses.
 
 // sharedSet contains what the device knows about each shared variable besides its base: the statement, and the layer of changes
 // from friends.

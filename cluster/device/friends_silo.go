@@ -15,10 +15,7 @@ import (
 // sends them to the silo, and passes each answer to Friends.Answered. This file also handles the first kind of request, for the
 // certificate, the grants and the revocation list. They are requested in each session, and renewed before they expire.
 //
-// In this file, a statement is a snapshot of a variable that a silo has signed. A grant is a silo's signed permission to exchange a
-// scope, which is a variable or a key prefix. A unit is one change or one group, which its author signs as a whole. The base of a
-// variable is the device's copy of it as the silos have it. To abandon a friend's change is to stop showing and forwarding it. The
-// host is the code that drives the Machine.
+// See doc.go for the terms that this file uses.
 
 // requests asks the silo for grants and statements on behalf of Friends. It also pushes the changes from friends
 // (friends_push.go).

@@ -23,14 +23,7 @@ import (
 // (sharedVariable.timedOut), so that the base still advances. onBaseAdvanced then sets unknownChanges, and abandons the layer
 // until a statement covers the base again.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A delta from the silo is staged (buffered) until it may be merged into the base. An opening is the random name under
-// which a device makes changes during one run, and a sequence is the numbered changes of one opening to one variable. A receipt is
-// the ledger's record of which changes of a sequence it has processed. Among friends, a hash stands for an opening, and is called
-// its alias. The cut is the ledger position up to which all bases contain all groups. A unit is one change or one group, which its
-// author signs as a whole. The layer of a variable consists of the changes from friends that no statement covers yet. To abandon a
-// friend's change is to stop showing and forwarding it. A sweep is the garbage collection of the friends' changes that are no
-// longer pending.
+// See doc.go for the terms that this file uses.
 
 // statements keeps the statement of each shared variable up to date. A statement is a snapshot of a variable with the receipts of
 // all changes that it contains, signed by a silo.

@@ -13,8 +13,7 @@ import (
 // id of a character names its writer, but not the change that inserted it. So unitIndex records which pending change has inserted
 // which characters. An edit that builds on those characters depends on that change, as if it had observed its dots.
 //
-// In this file, a unit is one change or one group, which its author signs as a whole, and a member is one of its changes. The base
-// of a variable is the device's copy of it as the silos have it. To abandon a friend's change is to stop showing and forwarding it.
+// See doc.go for the terms that this file uses.
 
 // textWriter is the name under which a device inserts characters into one variable.
 type textWriter struct {

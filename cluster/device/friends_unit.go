@@ -14,12 +14,7 @@ import (
 // other components ask it how much of a sequence the device has, and whether a unit continues that sequence. To drop a friend's
 // unit, they only mark it as abandoned. The next relay.sweep removes it and rebuilds the indexes.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run, and a sequence is the numbered
-// changes of one opening to one variable. Among friends, hashes stand for an opening (its alias) and for a variable (its tag). A
-// statement is a snapshot of a variable that a silo has signed, with receipts that tell which changes it contains. The layer of a
-// variable consists of the changes from friends that no statement covers yet. A sweep is the garbage collection of the friends'
-// changes that are no longer pending.
+// See doc.go for the terms that this file uses.
 
 // unit is what friends sign, send and push as a whole: one change, or one group. Its signed form is a friend.Unit.
 //

@@ -15,10 +15,7 @@ import (
 // logs in one step, but are removed one by one as their bases advance. If the group was applied, the application cannot observe
 // that. If it was refused, removing the first change hides the others (groupOrder.hide).
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A draft is a change that has not been stored yet. An opening is the random name under which a device makes changes
-// during one run, and a sequence is the numbered changes of one opening to one variable. An ordinal is an in-memory number that
-// orders the pending changes of all variables. The host is the code that drives the Machine.
+// See doc.go for the terms that this file uses.
 
 // MaxGroup bounds the changes of a group.
 const MaxGroup = 256

@@ -5,9 +5,7 @@ import (
 	"slices"
 )
 
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A first copy is a base that arrives while the device has none. An ordinal is an in-memory number that orders the
-// pending changes of all variables.
+// See doc.go for the terms that this file uses.
 
 // groupOrder tracks the groups that are in logs, and the changes that follow them. changeLogs notifies it when entries are added
 // and removed. queue, pusher and peerSet ask it what may be sent.

@@ -6,9 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A range is the set of variables whose keys have a prefix that the device holds. The cut is the ledger position up to
-// which all bases contain all groups.
+// See doc.go for the terms that this file uses.
 
 // holds decides which variables the device holds, which means that it keeps a base of each and follows its changes. The
 // application holds a variable by calling Hold, by reading it, or by holding a prefix of its key.

@@ -9,9 +9,7 @@ import "github.com/martinelli-go/martinelli/grains/wire"
 // Permission to read such a variable may be granted only by its first change. So if the silo denies the fetch, the device keeps
 // the variable, and asks again after the next push.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it. A fetch asks the silo for the data that
-// some bases lack, and subscribes to their later deltas. A silo confirms a base when it allows the device to read the variable. A
-// range is the set of variables whose keys have a prefix that the device holds.
+// See doc.go for the terms that this file uses.
 
 // Create is like Hold for a variable with a new key. The variable can be read at once.
 func (m *Machine) Create(id wire.ID) error {

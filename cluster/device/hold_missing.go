@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// In this file, a range is the set of variables whose keys have a prefix that the device holds.
+// See doc.go for the terms that this file uses.
 
 // Missing reports whether the device has asked for a variable or a range of one of the given kinds, and cannot show all of it
 // yet. It ignores what the silos have denied. It also ignores a key that appeared after a silo had sent the list of its range's

@@ -13,7 +13,7 @@ import (
 // Listed messages: first the keys that exist, then new ones as they appear. handleListed holds each key. Once the list has ended,
 // the prefix is confirmed, and a key that was not listed is known to be empty (Machine.Presume).
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it.
+// See doc.go for the terms that this file uses.
 
 // ranges contains the prefixes that the device holds. A prefix is a wire.ID whose key is the beginning of other keys, and its
 // range is the set of variables with those keys.

@@ -15,10 +15,7 @@ import (
 // These methods only change memory and append to the outbox. Take, which ends each step, first lets the components send whatever
 // has become due. doc.go lists the components.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run. A receipt is the ledger's record of
-// which of a device's changes to a variable it has processed. A first copy is a base that arrives while the device has none. The
-// host is the code that drives the Machine.
+// See doc.go for the terms that this file uses.
 
 // Config configures a Machine. Only Steady and InUse may be nil.
 type Config struct {

@@ -12,9 +12,7 @@ import (
 // All lists of variables share one element type, item. The generated code calls the appendList methods to write such lists, and
 // inMessage, inFetch and inFetched to read them. message_limits.go bounds what a device may send.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it. An opening is the random name under which a
-// device makes changes during one run, and a sequence is the numbered changes of one opening to one variable. A receipt is the
-// ledger's record of which changes of a sequence it has processed.
+// See doc.go for the terms that this file uses.
 
 // Message is what a device, a silo or a peer sends. Within a session, the messages of one sender arrive in order, except for a
 // silo's answers to a Fetch, which are ordered only among themselves. Fields that a build does not know are ignored.

@@ -14,8 +14,7 @@ import (
 // Neither silos nor peers trust a device. The elements of its repeated fields are counted before they are decoded, so that the
 // memory for a message is proportional to its size. Each limit is the maximum that a Machine sends.
 //
-// In this file, an opening is the random name under which a device makes changes during one run. A receipt is the ledger's record
-// of which changes of a sequence it has processed.
+// See doc.go for the terms that this file uses.
 
 // listLimit is the limit of a repeated field.
 type listLimit struct {

@@ -2,8 +2,7 @@ package device
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// In this file, the host is the code that drives the Machine. The base of a variable is the device's copy of it as the silos have
-// it.
+// See doc.go for the terms that this file uses.
 
 // Record is one entry of the store. A nil Value deletes it.
 type Record struct {

@@ -14,12 +14,7 @@ import (
 // sends the changes that it lacks. Later, bases calls shareBase when a base advances, and other components call shareLog when a
 // log grows. Changes are sent to peers only while no answer from the silo is expected for them.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run, and a sequence is the numbered
-// changes of one opening to one variable. A receipt is the ledger's record of which changes of a sequence it has processed. A
-// novelty is the part of a delta that was new to a state. An ordinal is an in-memory number that orders the pending changes of all
-// variables. The cut is the ledger position up to which all bases contain all groups. A Share is a message to a peer about one
-// variable.
+// See doc.go for the terms that this file uses.
 
 // peerSet contains the connections to peers, and sends each peer what it lacks: first the bases that it asks for, then the
 // changes of the logs. For what peers send, see peerInput.

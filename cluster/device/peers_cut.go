@@ -19,10 +19,7 @@ import (
 // (peerRequest.rejected), and the peer is asked again once the device has a base. In a Cut, Position is the sender's cut. Reach
 // is the last group beyond that cut which the sender has received from friends, and which only some of its bases contain.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it. A first copy is a base that arrives while
-// the device has none. The cut is the ledger position up to which all bases contain all groups. A kind is grouped if a group has
-// changed a variable of that kind. A range is the set of variables whose keys have a prefix that the device holds. A statement is a
-// snapshot of a variable that a silo has signed.
+// See doc.go for the terms that this file uses.
 
 const (
 	// unknownCut is the cut of a peer that does not support groups. Its bases may contain any part of any group.

@@ -10,9 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A receipt is the ledger's record of which of a device's changes to a variable it has processed. A delta from the silo
-// is staged (buffered) until it may be merged into the base. A Share is a message to a peer about one variable.
+// See doc.go for the terms that this file uses.
 
 // peerInput handles what peers send. A base, a change or a group passes through three stages:
 //

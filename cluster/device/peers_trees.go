@@ -18,8 +18,7 @@ import (
 // A change is urgent for a peer if it must not be delayed: it was made on this device or loaded from its store, or the link is
 // eager in the change's tree.
 //
-// In this file, an opening is the random name under which a device makes changes during one run. The log of a variable contains its
-// pending changes. An ordinal is an in-memory number that orders the pending changes of all variables.
+// See doc.go for the terms that this file uses.
 
 const (
 	// holdBackTicks is how long a change is held back on a pruned link. The receiver sends its Count within one tick.

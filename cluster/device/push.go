@@ -18,11 +18,7 @@ import (
 // its count afterwards. The answer contains only the deltas of the changes in between. Stop is the reason why the changes after
 // Count were not applied: CauseLater postpones them, and any other cause refuses them, unless push_renewal.go can renew them.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A delta from the silo is staged (buffered) until it may be merged into the base. An opening is the random name under
-// which a device makes changes during one run, and a sequence is the numbered changes of one opening to one variable. A receipt is
-// the ledger's record of which changes of a sequence it has processed. A parked variable is one whose changes are kept out of the
-// push queue. A draft is a change that has not been stored yet.
+// See doc.go for the terms that this file uses.
 
 // pusher sends the pending changes to the silo, and handles the answers. Only one push is in flight at a time. All fields except
 // limiter.suspended are reset with each session.

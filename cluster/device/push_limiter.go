@@ -1,6 +1,6 @@
 package device
 
-// In this file, an ordinal is an in-memory number that orders the pending changes of all variables.
+// See doc.go for the terms that this file uses.
 
 // pushLimiter batches a device's pushes. A push costs the device and the silos much more than a change. So a device that writes
 // in a loop collects its changes for at most one tick, while a device that writes occasionally pushes at once.

@@ -5,8 +5,7 @@ import (
 	"sort"
 )
 
-// In this file, the log of a variable contains its pending changes. An ordinal is an in-memory number that orders the pending
-// changes of all variables.
+// See doc.go for the terms that this file uses.
 
 // queue determines the order in which the changes of all logs are pushed.
 //

@@ -19,10 +19,7 @@ import (
 // unprocessed, and can be renewed. session.aliveAt, the time at which the session was last known to be alive, serves as the
 // current time.
 //
-// In this file, an opening is the random name under which a device makes changes during one run, and a sequence is the numbered
-// changes of one opening to one variable. A receipt is the ledger's record of which changes of a sequence it has processed. The
-// base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the base lacks. A draft
-// is a change that has not been stored yet.
+// See doc.go for the terms that this file uses.
 
 // expiryState lets a device push changes after a very long absence. Its fields are reset with each session.
 //

@@ -15,8 +15,7 @@ import (
 // It cannot know that for an opening that it has forgotten, whose changes may have been applied, or may get new names. So the
 // edit waits for the answer to the insertion. A replica then checks the edit against its state.
 //
-// In this file, an opening is the random name under which a device makes changes during one run, and a sequence is the numbered
-// changes of one opening to one variable.
+// See doc.go for the terms that this file uses.
 
 // pushInserts records what the changes of one push insert into texts and lists.
 type pushInserts []sequenceInserts

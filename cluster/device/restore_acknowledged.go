@@ -15,9 +15,7 @@ import (
 // changes, so that the device can resubmit them (restore_resubmit.go). bases.absorb passes each change here when it is removed
 // from its log, and Machine.startOver reads the kept changes.
 //
-// In this file, the log of a variable contains its pending changes. An opening is the random name under which a device makes
-// changes during one run, and a sequence is the numbered changes of one opening to one variable. A receipt is the ledger's record
-// of which changes of a sequence it has processed.
+// See doc.go for the terms that this file uses.
 
 // acknowledged keeps the latest changes of this store after the ledger has processed them, up to Config.MaxAcknowledged bytes. If
 // the cluster is rolled back, HandBack resubmits them. They stay encoded until then.

@@ -17,9 +17,7 @@ import (
 // During that time the device connects to no peer or friend. meta.wasRolledBack stays set permanently. meta.cluster is "" in a new
 // store and after StartOver, and meta.formerCluster is then the cluster that the marks belong to.
 //
-// In this file, a store starts over when it discards its copies and pending changes, because it has connected to another cluster or
-// principal, or to a cluster that was rolled back. A leftover is a state that the store has set aside when it started over. The
-// host is the code that drives the Machine.
+// See doc.go for the terms that this file uses.
 
 // history records the cluster and the principal of the store, and which states of that cluster the store has seen. It keeps the
 // device away from a silo that lacks any of those states.

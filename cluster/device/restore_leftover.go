@@ -13,8 +13,7 @@ import (
 // keeps each such state as a leftover, which the application can read and discard. A leftover is deleted when the silos turn
 // out to have all of it, when they name another principal or deny the variable, and after Config.Keep.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it. A silo confirms a base when it allows the
-// device to read the variable. Marks are high-water marks that identify the states of the cluster which the device has seen.
+// See doc.go for the terms that this file uses.
 
 // Leftover is the state that the store had for a variable when it started over, except for the changes that became refusals. The
 // silos may lack this state.

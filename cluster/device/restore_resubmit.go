@@ -12,10 +12,7 @@ import (
 // queryReceipts whenever it chooses the changes for a push. A receipt query is a dummy change whose only purpose is to get the
 // receipt of a sequence.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run, and a sequence is the numbered
-// changes of one opening to one variable. A receipt is the ledger's record of which changes of a sequence it has processed. A draft
-// is a change that has not been stored yet.
+// See doc.go for the terms that this file uses.
 
 // resubmitter resubmits the changes of this store to a cluster that has been rolled back and lacks them.
 //

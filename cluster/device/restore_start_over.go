@@ -11,9 +11,7 @@ import (
 // its copies and pending changes. Whatever the silos may lack then becomes a resubmission, a refusal or a leftover (a state that is
 // set aside for the application to read).
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run. A resubmission is a change that
-// waits to be pushed again, to a cluster that has lost it.
+// See doc.go for the terms that this file uses.
 
 // StartOver discards all changes and bases, and forgets the cluster and the principal. The pending changes of this store become
 // refusals. Everything else that the silos may lack becomes leftovers, which are kept until a silo names another principal. The

@@ -7,10 +7,7 @@ import (
 
 // This file begins and ends sessions with a silo, and passes each field of the silo's messages to the component that it concerns.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it. A fetch asks the silo for the data that
-// some bases lack, and subscribes to their later deltas. A delta from the silo is staged (buffered) until it may be merged into the
-// base. The cut is the ledger position up to which all bases contain all groups. A silo confirms a base when it allows the device
-// to read the variable.
+// See doc.go for the terms that this file uses.
 
 const (
 	// MaxChanges bounds the changes of one push, and MaxWants the variables of one fetch.

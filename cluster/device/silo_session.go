@@ -2,7 +2,7 @@ package device
 
 import "time"
 
-// In this file, the base of a variable is the device's copy of it as the silos have it.
+// See doc.go for the terms that this file uses.
 
 // session records whether the device has a session with a silo, and whether the silo answers. No state carries over from one
 // session to the next.

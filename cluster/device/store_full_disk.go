@@ -11,8 +11,7 @@ import (
 // When the disk is full, the host first writes the records that free space, so that new changes fit again. This file selects
 // those records. The writer in package edge calls MakeRoom after a write has failed for lack of space.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it. The host is the code that drives the
-// Machine.
+// See doc.go for the terms that this file uses.
 
 // essentialPrefixes are the prefixes of the records that no silo could replace.
 var essentialPrefixes = []byte{resubmissionPrefix, changePrefix, redonePrefix, leftoverPrefix, metaPrefix, refusedPrefix}

@@ -15,12 +15,7 @@ import (
 // Machine.Load, which the host calls with each record before Start. The components write records through the outbox. Earlier
 // releases may open the same store, and several fields exist to detect or survive that.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run. A novelty is the part of a delta
-// that was new to a state. A resubmission is a change that waits to be pushed again, to a cluster that has lost it. A store starts
-// over when it discards its copies and pending changes, because it has connected to another cluster or principal, or to a cluster
-// that was rolled back. A leftover is a state that the store has set aside when it started over. The host is the code that drives
-// the Machine.
+// See doc.go for the terms that this file uses.
 
 // Each key in the store begins with one of these prefixes. Numbers in keys are 8 bytes, big-endian.
 //

@@ -10,13 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. A delta from the silo is staged (buffered) until it may be merged into the base. An opening is the random name under
-// which a device makes changes during one run, and a sequence is the numbered changes of one opening to one variable. A receipt is
-// the ledger's record of which changes of a sequence it has processed. An ordinal is an in-memory number that orders the pending
-// changes of all variables. A draft is a change that has not been stored yet. The cut is the ledger position up to which all bases
-// contain all groups. A range is the set of variables whose keys have a prefix that the device holds. A statement is a snapshot of
-// a variable that a silo has signed.
+// See doc.go for the terms that this file uses.
 
 // variable is a device's state for one variable: its base, its log, and what it shows. The components of a Machine share these
 // records. Each group of fields points to the type or the file that explains it.

@@ -5,7 +5,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// In this file, a range is the set of variables whose keys have a prefix that the device holds.
+// See doc.go for the terms that this file uses.
 
 // KeepsRemovals returns [crdt.KeepsRemovals] for the type of state: whether the type remembers removals, so that a state that
 // reads as empty may differ from a new one. A range of such a type includes the keys that have become empty. Other ranges omit

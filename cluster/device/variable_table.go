@@ -9,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// In this file, the base of a variable is the device's copy of it as the silos have it.
+// See doc.go for the terms that this file uses.
 
 // variableTable contains all variables for which the device keeps any state. It also writes their headers (the records with their
 // flags and receipts) and their bases to the store.

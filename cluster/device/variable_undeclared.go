@@ -9,7 +9,7 @@ import (
 // A store may have variables of kinds that this build lacks. Their changes are pushed, and their bases stay in the store without
 // being decoded.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it.
+// See doc.go for the terms that this file uses.
 
 // Undeclared describes what the store contains for a variable that this build does not declare.
 type Undeclared struct {

@@ -16,10 +16,7 @@ import (
 // advances. Both update the cached state with a delta, and append the novelty to the variable's delta buffer, from which
 // watchers catch up. If no delta can express the update, invalidate drops the cache, and watchers get the whole state.
 //
-// In this file, the base of a variable is the device's copy of it as the silos have it, and its log contains the changes that the
-// base lacks. An opening is the random name under which a device makes changes during one run. A receipt is the ledger's record of
-// which of a device's changes to a variable it has processed. A novelty is the part of a delta that was new to a state. A silo
-// confirms a base when it allows the device to read the variable. The host is the code that drives the Machine.
+// See doc.go for the terms that this file uses.
 
 // visibleState decides whether the application may read a variable, and computes what it sees: the base, joined with the effects of
 // the log, of the changes from friends, and of the overlay (a local layer: see Machine.Overlay). It caches the result in
