@@ -11,7 +11,7 @@ import (
 // that arrive meanwhile wait for that turn. Each of them uses its turn only to join the batch, and then waits for the turn again.
 // The first call that gets the turn again commits for all of them. No timer is involved, so a lone call is not delayed.
 
-// batchedCall is a call of a run's or a limiter's grain that waits to be served by a shared transaction.
+// batchedCall is a call of a saga's grain (a run, or the limiter of saga_limiter.go) that waits to be served by a shared transaction.
 type batchedCall struct {
 	op      sagaOp
 	request sagaRequest

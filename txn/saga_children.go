@@ -5,7 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"math/rand/v2" // seeded by the system; crypto/rand would stay in every page
+	"math/rand/v2" // seeded by the system; crypto/rand would be linked into every browser program
 	"slices"
 	"strings"
 	"time"
@@ -54,14 +54,15 @@ const (
 	parentCheckInterval = 24 * time.Hour
 )
 
-// childHash returns the hash from which a child's id and nonce are derived. stepKey is the idempotency key of the parent's step.
+// childHash returns the hash from which a child's id and nonce (see nonceOf) are derived. stepKey is the idempotency key of the
+// parent's step.
 func childHash(stepKey string, number uint64) [sha256.Size]byte {
 	return sha256.Sum256(fmt.Appendf(nil, "%s/%d", stepKey, number))
 }
 
-// nonceOf returns the nonce of a run that is started with ctx. A child's nonce is derived from its parent's, so a child that is
-// started again after a restore has the same idempotency keys. The child's id, which comes from the other half of the same hash,
-// does not reveal the nonce. A parent of any release passes the key of its step in ctx.
+// nonceOf returns the nonce (the prefix of the idempotency keys) of a run that is started with ctx. A child's nonce is derived from
+// its parent's, so a child that is started again after a restore has the same idempotency keys. The child's id, which comes from
+// the other half of the same hash, does not reveal the nonce. A parent of any release passes the key of its step in ctx.
 func nonceOf(ctx context.Context, parent sagaParent) string {
 	stepKey := grains.CallKey(ctx)
 	if parent.Saga == "" || stepKey == "" {
@@ -100,12 +101,12 @@ func (r *sagaRecord) markChildEnded(parentID, childID string, number uint64) boo
 
 // childRef returns a reference to a child of the current step.
 func (d *sagaDriver) childRef(number uint64) runRef {
-	return runRef{d.sagaGrain, d.seen.Children.Saga, d.seen.childID(d.GrainID().Key(), number)}
+	return runRef{d.sagaGrain, d.lastRecord.Children.Saga, d.lastRecord.childID(d.GrainID().Key(), number)}
 }
 
 // runningChildren returns references to all children in Running.
 func (d *sagaDriver) runningChildren() (all []runRef) {
-	for _, number := range d.seen.Children.Running {
+	for _, number := range d.lastRecord.Children.Running {
 		all = append(all, d.childRef(number))
 	}
 	return all
@@ -113,8 +114,8 @@ func (d *sagaDriver) runningChildren() (all []runRef) {
 
 // runChildrenStep executes the next part of a Children step, or of its compensation.
 func (d *sagaDriver) runChildrenStep(ctx context.Context, def *sagaDefinition, s *sagaStep) error {
-	c := &d.seen.Children
-	switch compensating := d.seen.Phase == Compensating; {
+	c := &d.lastRecord.Children
+	switch compensating := d.lastRecord.Phase == Compensating; {
 	case compensating && len(c.Running) == 0:
 		return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error { return r.endChildren(def, s, now) })
 	case compensating && !c.Cancelled:
@@ -125,7 +126,7 @@ func (d *sagaDriver) runChildrenStep(ctx context.Context, def *sagaDefinition, s
 	case c.Check:
 		return d.checkChildren(ctx, def, s)
 	case compensating:
-		s = s.withDoubledTimeout(d.seen.Tries)
+		s = s.withDoubledTimeout(d.lastRecord.Tries)
 	}
 
 	var next sagaRecord
@@ -149,6 +150,7 @@ func (r *sagaRecord) finishBatch(def *sagaDefinition, s *sagaStep, now time.Time
 		return r.endChildren(def, s, now)
 	}
 
+	// The run has made progress, so its counts of failed attempts (Tries and Spent) are reset.
 	r.Change++
 	r.Tries = 0
 	r.Spent = 0
@@ -183,8 +185,8 @@ type childResult struct {
 	failure error
 }
 
-// advanceChildren collects some children and starts others, in the transaction of ctx. It changes r.Data, r.Children and r.Why. A
-// run that is not compensating decodes and encodes its data once, however many children there are.
+// advanceChildren collects some children and starts others, in the transaction of ctx. It changes r.Data, r.Children and r.Why, the
+// failure message. A run that is not compensating decodes and encodes its data once, however many children there are.
 func (d *sagaDriver) advanceChildren(ctx context.Context, s *sagaStep, r *sagaRecord) error {
 	program, err := runRef{caller: d.sagaGrain, saga: s.childSaga}.program()
 	if err != nil {
@@ -239,7 +241,7 @@ func (d *sagaDriver) collectChildren(ctx context.Context, program *sagaProgram, 
 
 		result := childResult{number: number, data: reply.Run.Data}
 		switch reply.Run.Phase {
-		case 0:
+		case 0: // the run does not exist
 			result.failure = ErrNoRun
 		case Compensated, Abandoned:
 			result.failure = child.failure(program, &reply.Run)
@@ -294,7 +296,7 @@ func (d *sagaDriver) checkChildren(ctx context.Context, def *sagaDefinition, s *
 	}
 
 	return d.updateRecord(ctx, nil, func(r *sagaRecord, _ time.Time) error {
-		for i, number := range d.seen.Children.Running {
+		for i, number := range d.lastRecord.Children.Running {
 			if errs[i] == nil && !replies[i].Run.isUnfinished() || errors.Is(errs[i], ErrNoRun) {
 				r.markChildEnded(d.GrainID().Key(), children[i].id, number)
 			}

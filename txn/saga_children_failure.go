@@ -46,15 +46,16 @@ func (s sagaStep) withDoubledTimeout(attempts int) *sagaStep {
 
 // handleChildrenFailure is recordFailure for a Children step. It first tries to work around the error.
 func (d *sagaDriver) handleChildrenFailure(ctx context.Context, def *sagaDefinition, s *sagaStep, cause error, countsTowardsLimit bool) error {
-	compensating := d.seen.Phase == Compensating
+	compensating := d.lastRecord.Phase == Compensating
 	tooLarge := errors.Is(cause, wire.ErrTooLarge) // for example, if Config.MaxMessage is below the default
 
 	switch {
 	case tooLarge && d.batchHalvings < maxBatchHalvings:
 		d.batchHalvings++
 		return nil
-	case tooLarge && compensating && d.dropResultAtChange != d.seen.Change:
-		d.dropResultAtChange = d.seen.Change
+	// Even one result is too large, so applyResultOrDrop will drop it. Change, the record's change counter, identifies this attempt.
+	case tooLarge && compensating && d.dropResultAtChange != d.lastRecord.Change:
+		d.dropResultAtChange = d.lastRecord.Change
 		return nil
 	case compensating && isChildSagaMissing(cause):
 		return d.handleMissingChildSaga(ctx, def, s, cause)
@@ -66,7 +67,7 @@ func (d *sagaDriver) handleChildrenFailure(ctx context.Context, def *sagaDefinit
 // handleMissingChildSaga records a failed attempt of the compensation. After parentCheckInterval, the cause is assumed to be
 // permanent rather than a deployment or an outage, and the run continues without its children.
 func (d *sagaDriver) handleMissingChildSaga(ctx context.Context, def *sagaDefinition, s *sagaStep, cause error) error {
-	since := d.seen.Children.Missing
+	since := d.lastRecord.Children.Missing
 	switch {
 	case since.IsZero():
 		return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
@@ -99,7 +100,7 @@ func (d *sagaDriver) cancelChildren(ctx context.Context, def *sagaDefinition, s 
 	}
 
 	return d.updateRecord(ctx, nil, func(r *sagaRecord, _ time.Time) error {
-		for i, number := range d.seen.Children.Running {
+		for i, number := range d.lastRecord.Children.Running {
 			if errors.Is(errs[i], ErrNoRun) { // The child is lost, and will never report.
 				r.markChildEnded(d.GrainID().Key(), children[i].id, number)
 			}

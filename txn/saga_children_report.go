@@ -14,10 +14,10 @@ import (
 // This file implements how a finished child reports to its parent. The parent serves the pending reports as a batch
 // (saga_batch.go), in one of two ways.
 //
-// Usually one transaction collects these children and starts the next ones, while the children wait for the reply. This fast path
-// is an optimization: its errors are ignored, and do not count as failed attempts. Otherwise the parent only records that the
-// children have finished, and wakes its driver, which collects them. This slow path handles failures, compensations, new
-// versions, and silos of release 0.5.
+// Usually one transaction collects the results of these children and starts the next ones, while the children wait for the reply.
+// This fast path is an optimization: its errors are ignored, and do not count as failed attempts. Otherwise the parent only records
+// that the children have finished, and wakes its driver (the reminder method that executes its steps), which collects them. This
+// slow path handles failures, compensations, new versions, and silos of release 0.5.
 
 // collectTimeout bounds the transaction that collects children during their report. It leaves time to fall back to only recording
 // the reports.
@@ -29,7 +29,7 @@ const errNotCollected = sagaError("the children cannot be collected during their
 // reportToParent notifies the parent that the run has finished. If the parent no longer waits for it, the run is detached, and is
 // deleted after its retention period (Keep), like a run without a parent.
 func (d *sagaDriver) reportToParent(ctx context.Context) error {
-	parent := d.seen.Parent
+	parent := d.lastRecord.Parent
 	targets := []runRef{{d.sagaGrain, parent.Saga, parent.Run}}
 	// Collecting calls the parent's callbacks next and ended, which may be too slow for the timeout of a call. So a report that
 	// is repeated does not ask to be collected.
@@ -43,7 +43,7 @@ func (d *sagaDriver) reportToParent(ctx context.Context) error {
 	}
 
 	// If no silo hosts the parent's saga after parentCheckInterval, it counts as removed: no deployment takes that long.
-	isParentSagaRemoved := errors.Is(errs[0], wire.ErrNoSuchKind) && time.Since(d.seen.Ended) > parentCheckInterval
+	isParentSagaRemoved := errors.Is(errs[0], wire.ErrNoSuchKind) && time.Since(d.lastRecord.Ended) > parentCheckInterval
 	if errs[0] != nil && !isParentSagaRemoved {
 		return fmt.Errorf("notifying the parent that the run has finished: %w", errs[0])
 	}
@@ -53,8 +53,8 @@ func (d *sagaDriver) reportToParent(ctx context.Context) error {
 	}
 
 	return d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
-		r.Again = now.Add(parentCheckInterval)
-		if !replies[0].Waits {
+		r.Again = now.Add(parentCheckInterval) // when the report is repeated
+		if !replies[0].Waits {                 // the parent no longer waits for this child
 			r.detachFromParent()
 		}
 		return nil
@@ -153,7 +153,7 @@ func (g *sagaGrain) advanceChildrenWithoutDriver(ctx context.Context, r *sagaRec
 		return errNotCollected
 	}
 
-	d := sagaDriver{sagaGrain: g, seen: *r}
+	d := sagaDriver{sagaGrain: g, lastRecord: *r}
 	attemptCtx, cancel := context.WithTimeout(d.attemptContext(ctx, s), s.timeout)
 	defer cancel()
 
@@ -175,7 +175,7 @@ func (g *sagaGrain) serveCollect(ctx context.Context) (sagaReply, error) {
 	}
 
 	r.detachFromParent()
-	if err := g.storeAndWake(ctx, r, r.Due); err != nil {
+	if err := g.storeAndWake(ctx, r, r.Due); err != nil { // Due is when the finished run is deleted
 		return sagaReply{}, err
 	}
 	g.deactivateIfUnused() // The parent's transaction does not call this grain again.

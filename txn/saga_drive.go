@@ -14,10 +14,10 @@ import (
 )
 
 // This file executes the steps of a run. The run's reminder calls advance in a turn of the run's grain. advance loops over
-// sagaDriver.runNextAction, which picks one action based on the record: migrate to a new version, time out, begin a step, or
-// attempt a step or a compensation. Each change is one transaction (updateRecord), which does nothing if another call, such as
-// Cancel, has changed the position meanwhile. The loop ends when the run has to wait, and its last transaction has then set the
-// next reminder. The transitions themselves are in saga_record.go.
+// sagaDriver.runNextAction, which picks one action based on the record, the run's stored state: migrate to a new version, time out,
+// begin a step, or attempt a step or a compensation. Each change is one transaction (updateRecord), which does nothing if another
+// call, such as Cancel, has changed the position meanwhile. The loop ends when the run has to wait, and its last transaction has
+// then set the next reminder. The transitions themselves are in saga_record.go.
 
 // runningCall is an attempt of a Call step, or of its compensation, that is running on a goroutine of its own.
 type runningCall struct {
@@ -39,12 +39,12 @@ func (g *sagaGrain) advance(ctx context.Context, tick wire.Tick) error {
 		}
 	}
 
-	// A driver lets other turns run while it waits, including other calls of advance. The token ensures that only one of them
+	// advance lets other turns run while it waits, including other calls of advance. The semaphore ensures that only one of them
 	// drives the run.
-	if _, ok := grains.Receive(ctx, g.driverToken); !ok {
+	if _, ok := grains.Receive(ctx, g.driveSemaphore); !ok {
 		return errLeaving
 	}
-	defer func() { g.driverToken <- struct{}{} }()
+	defer func() { g.driveSemaphore <- struct{}{} }()
 
 	d := sagaDriver{sagaGrain: g, isRetry: tick.Try > 0}
 	err := d.loadRecord(ctx, tick)
@@ -57,20 +57,21 @@ func (g *sagaGrain) advance(ctx context.Context, tick wire.Tick) error {
 	}
 
 	// Wake the turns that serve Wait.
-	if !d.seen.isUnfinished() && g.completion != nil {
-		g.completion.run = d.seen
+	if !d.lastRecord.isUnfinished() && g.completion != nil {
+		g.completion.run = d.lastRecord
 		close(g.completion.done)
 		g.completion = nil
 	}
 
-	if err == nil && (!d.seen.isUnfinished() || d.seen.Queued != "") {
+	// A run that has finished, or waits in the queue of a rate or concurrency limit, need not stay in memory.
+	if err == nil && (!d.lastRecord.isUnfinished() || d.lastRecord.Queued != "") {
 		g.deactivateIfUnused()
 	}
 
 	return errors.Join(err, d.panicErr, d.stuckErr)
 }
 
-// loadRecord sets d.seen to the record from which advance continues. If the run was just started and begins with a Step,
+// loadRecord sets d.lastRecord to the record from which advance continues. If the run was just started and begins with a Step,
 // loadRecord saves a read by using the record that Start has written. This is safe because the Step's own transaction checks the
 // record, whereas a Call would act before any such check. A tick from before that Start belongs to an earlier run, and does not
 // prove that the Start has committed.
@@ -79,11 +80,11 @@ func (d *sagaDriver) loadRecord(ctx context.Context, tick wire.Tick) (err error)
 	d.startedRecord = nil
 
 	if started == nil || tick.Due.Before(d.startedAt) {
-		d.seen, err = AtomicValue(ctx, d.sagaGrain, d.run.Read)
+		d.lastRecord, err = AtomicValue(ctx, d.sagaGrain, d.run.Read)
 		return err
 	}
 
-	d.seen = *started
+	d.lastRecord = *started
 	if cause := wire.CauseOf(ctx); cause != nil {
 		d.causePosition = cause.Position()
 	}
@@ -125,31 +126,31 @@ func (g *sagaGrain) checkRunningCall(ctx context.Context) (bool, error) {
 // sagaDriver is the state of one call of advance.
 type sagaDriver struct {
 	*sagaGrain
-	seen sagaRecord // the record as the last transaction committed it, or as loadRecord found it
-	idle bool       // that transaction found nothing due, and set the reminder if the run needs one
-	// causePosition is a position in the log of ledger 0 at or after the commit of seen, or 0 if none is known. It is the
+	lastRecord sagaRecord // the record as the last transaction committed it, or as loadRecord found it
+	idle       bool       // that transaction found nothing due, and set the reminder if the run needs one
+	// causePosition is a position in the log of ledger 0 at or after the commit of lastRecord, or 0 if none is known. It is the
 	// wire.Cause of the next attempt, which therefore sees the writes of the run's Start, its signals, its children and its
 	// earlier steps.
 	causePosition uint64
 	// isRetry reports that an earlier call of advance for this tick has failed.
 	isRetry bool
-	// dropResultAtChange is the value of the record's Change at which a child's result is dropped, because it makes the
+	// dropResultAtChange is the value of the record's change counter (Change) at which a child's result is dropped, because it makes the
 	// transaction too large.
 	dropResultAtChange uint64
 	// isLeaving reports that the grain began to leave its silo during the last Call.
 	isLeaving bool
 	// hasAttemptedMigration reports that this turn has tried to migrate the run to the current version.
 	hasAttemptedMigration bool
-	leadTime              time.Duration // the minimum time until the start of the next permit: see limiter.Request.Lead
+	leadTime              time.Duration // the minimum time until the start of the next permit (saga_limits.go): see limiter.Request.Lead
 	overloadCount         int           // how often an overloaded limiter has refused a request of this turn
 	// These errors are returned for the silo's log: the first panic, and the last failed attempt of a stuck run.
 	panicErr, stuckErr error
 }
 
-// runNextAction performs the one action that d.seen calls for. A finished run is deleted when its retention period (Keep) is
+// runNextAction performs the one action that d.lastRecord calls for. A finished run is deleted when its retention period (Keep) is
 // over. If nothing is due, it calls updateRecord without functions, which only sets the reminder.
 func (d *sagaDriver) runNextAction(ctx context.Context) error {
-	r := d.seen
+	r := d.lastRecord
 	now := time.Now()
 	if !r.isUnfinished() {
 		if r.Phase != 0 && r.applyOptions(d.program, nil) {
@@ -158,7 +159,7 @@ func (d *sagaDriver) runNextAction(ctx context.Context) error {
 		if !r.isDue(now) {
 			return d.updateRecord(ctx, nil, nil)
 		}
-		if r.isUncollected() {
+		if r.isUncollected() { // a child whose parent has yet to take its result
 			return d.reportToParent(ctx)
 		}
 
@@ -177,8 +178,8 @@ func (d *sagaDriver) runNextAction(ctx context.Context) error {
 	// it more time.
 	s := def.stepByLabel(r.Step)
 
-	// After a migration has failed, the next attempt waits for r.Again. A run that is about to time out gets one immediate
-	// attempt.
+	// After a migration has failed, the next attempt waits for the end of the retry delay (r.Again). A run that is about to time
+	// out gets one immediate attempt.
 	if def.version != r.Version && !r.Paused && (!r.Again.After(now) || r.isOverdue(now) && !d.hasAttemptedMigration) {
 		return d.migrate(ctx, def)
 	}
@@ -214,9 +215,9 @@ func (d *sagaDriver) runNextAction(ctx context.Context) error {
 	return d.attemptAtomicStep(ctx, def, s)
 }
 
-// updateRecord runs one transaction. If the run is still at the position of d.seen, the transaction calls work, which runs the
+// updateRecord runs one transaction. If the run is still at the position of d.lastRecord, the transaction calls work, which runs the
 // application's code, and then apply, which changes the record. Either work or both functions may be nil. If nothing is due
-// afterwards, the transaction sets the reminder. After a commit, updateRecord updates d.seen and d.idle.
+// afterwards, the transaction sets the reminder. After a commit, updateRecord updates d.lastRecord and d.idle.
 func (d *sagaDriver) updateRecord(ctx context.Context, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) error {
 	var idle, applied bool
 	r, err := AtomicValue(ctx, d.sagaGrain, func(ctx context.Context) (r sagaRecord, err error) {
@@ -224,7 +225,7 @@ func (d *sagaDriver) updateRecord(ctx context.Context, work func(context.Context
 		if err != nil {
 			return r, err
 		}
-		applied = apply != nil && r.isAt(&d.seen)
+		applied = apply != nil && r.isAt(&d.lastRecord)
 		if applied {
 			r, err = d.applyUpdate(ctx, r, work, apply)
 			if err != nil {
@@ -233,7 +234,7 @@ func (d *sagaDriver) updateRecord(ctx context.Context, work func(context.Context
 		}
 		// Each round of a loop begins in a new turn, or a loop of Steps would starve Cancel and Status forever.
 		now := time.Now()
-		idle = !r.isDue(now) || !slices.Equal(r.Rounds, d.seen.Rounds)
+		idle = !r.isDue(now) || !slices.Equal(r.Rounds, d.lastRecord.Rounds)
 		if at, ok := r.reminderTime(now); ok && idle {
 			err = d.scheduleAdvance(ctx, at)
 		}
@@ -246,10 +247,10 @@ func (d *sagaDriver) updateRecord(ctx context.Context, work func(context.Context
 	// Only a transaction that has changed the record is guaranteed to have a log entry, ordered after everything that it has
 	// read.
 	d.causePosition = 0
-	if applied && !r.isAt(&d.seen) {
+	if applied && !r.isAt(&d.lastRecord) {
 		d.causePosition = commitPosition(d.sagaGrain)
 	}
-	d.seen = r
+	d.lastRecord = r
 	d.idle = idle
 
 	return nil
@@ -278,7 +279,7 @@ func (d *sagaDriver) applyUpdate(ctx context.Context, r sagaRecord, work func(co
 		if err != nil { // The record is read again because work may have sent a signal to its own run.
 			return r, err
 		}
-		if !r.isAt(&d.seen) {
+		if !r.isAt(&d.lastRecord) {
 			return r, Final(errors.New("a step cannot end its own run: return an error instead"))
 		}
 	}
@@ -327,7 +328,7 @@ func (d *sagaDriver) migrate(ctx context.Context, target *sagaDefinition) error 
 func (d *sagaDriver) attemptAtomicStep(ctx context.Context, def *sagaDefinition, s *sagaStep) error {
 	var result callResult
 	return d.attemptInTransaction(ctx, def, s, func(ctx context.Context) error {
-		result.data, result.err = d.action(s)(ctx, d.sagaGrain, d.seen.Data, d.seen.Signals[s.name])
+		result.data, result.err = d.action(s)(ctx, d.sagaGrain, d.lastRecord.Data, d.lastRecord.Signals[s.name])
 		return result.failure()
 	}, func(r *sagaRecord, now time.Time) error { return result.applyTo(r, def, s, now) })
 }
@@ -403,6 +404,7 @@ func isSystemFailure(err error) bool {
 		}
 	}
 
+	// wire.Undone adds ErrAborted to the error of a nested call that was not executed and may succeed later.
 	return panicked || errors.Is(wire.Undone(err), wire.ErrAborted) || errors.Is(err, wire.ErrNotExecuted)
 }
 
@@ -429,10 +431,10 @@ const callGrace = time.Second
 // its own, outside any transaction. While attemptCall waits for it, other turns of the grain run, such as Status and Cancel. If
 // the attempt cannot begin at the start time of its permit, attemptCall returns errMissedPermit.
 func (d *sagaDriver) attemptCall(ctx context.Context, def *sagaDefinition, s *sagaStep, permit heldPermit) error {
-	seen, g, action, permitStart := d.seen, d.sagaGrain, d.action(s), permit.start
+	lastRecord, g, action, permitStart := d.lastRecord, d.sagaGrain, d.action(s), permit.start
 	attemptStart := laterTime(time.Now(), permitStart)
 	deadline := attemptStart.Add(s.timeout)
-	if runTimeout := seen.timeoutAt(); !runTimeout.IsZero() && runTimeout.Before(deadline) {
+	if runTimeout := lastRecord.timeoutAt(); !runTimeout.IsZero() && runTimeout.Before(deadline) {
 		deadline = runTimeout
 	}
 
@@ -443,12 +445,12 @@ func (d *sagaDriver) attemptCall(ctx context.Context, def *sagaDefinition, s *sa
 	waitCtx, stop := context.WithDeadline(ctx, deadline.Add(callGrace))
 	defer stop()
 
-	g.activeCall = &runningCall{&seen, attemptStart, cancel}
+	g.activeCall = &runningCall{&lastRecord, attemptStart, cancel}
 	result, ok, leaving := awaitCall(waitCtx, func() (r callResult) {
 		if !permitStart.IsZero() && (!backoff.Sleep(attemptCtx, time.Until(permitStart)) || time.Since(permitStart) > s.tolerance()) {
 			return callResult{err: errMissedPermit}
 		}
-		r.data, r.err = action(attemptCtx, g, seen.Data, nil)
+		r.data, r.err = action(attemptCtx, g, lastRecord.Data, nil)
 		return r
 	})
 
@@ -551,7 +553,7 @@ const maxCallKey = 128
 
 // action returns the step's function, or its compensation if the run is compensating.
 func (d *sagaDriver) action(s *sagaStep) sagaAction {
-	if d.seen.Phase == Compensating {
+	if d.lastRecord.Phase == Compensating {
 		return s.undo
 	}
 	return s.do
@@ -564,21 +566,21 @@ func (d *sagaDriver) attemptContext(ctx context.Context, s *sagaStep) context.Co
 		Saga:   d.program.name,
 		Run:    d.GrainID().Key(),
 		Step:   s.name,
-		Key:    d.seen.idempotencyKeyOf(s.name),
-		Failed: d.seen.Tries,
-		Round:  int(s.roundIn(&d.seen)),
+		Key:    d.lastRecord.idempotencyKeyOf(s.name),
+		Failed: d.lastRecord.Tries,
+		Round:  int(s.roundIn(&d.lastRecord)),
 	}
 	key := t.Key
-	if d.seen.Phase == Compensating {
+	if d.lastRecord.Phase == Compensating {
 		key += ".undo"
 	}
 	if d.program.dependencies != nil {
 		ctx = context.WithValue(ctx, dependenciesKey{}, d.program.dependencies)
 	}
-	ctx = wire.WithCause(withCallKey(ctx, d.seen.Values, key), d.causePosition)
+	ctx = wire.WithCause(withCallKey(ctx, d.lastRecord.Values, key), d.causePosition)
 
 	work := wire.Work{Step: wire.StepAttempt(t)}
-	for _, round := range d.seen.Rounds {
+	for _, round := range d.lastRecord.Rounds {
 		work.Rounds = append(work.Rounds, wire.StepRound{Step: round.Step, Number: round.Number})
 	}
 
@@ -592,17 +594,18 @@ func withCallKey(ctx context.Context, values *wire.Values, key string) context.C
 
 // recordFailure records a failed attempt in a transaction. The run then either waits before the next attempt, or fails and begins
 // to compensate. countsTowardsLimit reports whether the attempt counts towards the step's limit. Only such an attempt can fail
-// the run, and never during compensation or after a pivot. A step with Else or PauseOnFailure applies that option instead of
-// failing the run, even after a pivot.
+// the run, and never during compensation or after a pivot (the point of no return). A step with Else or PauseOnFailure applies that
+// option instead of failing the run, even after a pivot.
 func (d *sagaDriver) recordFailure(ctx context.Context, def *sagaDefinition, s *sagaStep, cause error, countsTowardsLimit bool) error {
 	isFinalErr := isFinal(cause)
 	_, isTooLarge := errors.AsType[dataTooLargeError](cause)
 	err := d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
 		if countsTowardsLimit {
-			r.Spent++
+			r.Spent++ // the number of attempts that count towards the limit
 		}
 
-		// A Call that is a pivot may have taken effect. If it has no compensation, only its own Final error can fail the run.
+		// A Call that is a pivot may have taken effect. If it has no compensation, only its own Final error can fail the run. Firm
+		// means that a pivot may have taken effect, and Past that one has succeeded.
 		undoable := !r.Firm || slices.Contains(r.Undo, s.label)
 		isExhausted := s.maxAttempts > 0 && r.Spent >= s.maxAttempts
 		switch mayFail := countsTowardsLimit && r.Phase == Running; {
@@ -622,9 +625,9 @@ func (d *sagaDriver) recordFailure(ctx context.Context, def *sagaDefinition, s *
 
 	if p, ok := errors.AsType[*stepPanic](cause); ok && d.panicErr == nil {
 		d.panicErr = fmt.Errorf("a function of the saga has panicked: %s\n%s", p.value, p.stack)
-	} else if err == nil && d.seen.isStuck() && !d.seen.Paused {
+	} else if err == nil && d.lastRecord.isStuck() && !d.lastRecord.Paused {
 		d.stuckErr = fmt.Errorf("the run is stuck: %d attempts of %s have failed while it is %v: %s",
-			d.seen.Tries, stepNameOf(d.seen.Step), d.seen.Phase, d.seen.Error)
+			d.lastRecord.Tries, stepNameOf(d.lastRecord.Step), d.lastRecord.Phase, d.lastRecord.Error)
 	}
 
 	if err != nil {

@@ -26,14 +26,14 @@ type sagaGrain struct {
 	wire.Grain
 	program *sagaProgram
 	run     State[sagaRecord]
-	limiter State[limiter.State] // used only by a grain that has no run: see saga_limiter.go
+	limiter State[limiter.State] // used only by a grain that enforces a rate or concurrency limit, and has no run: see saga_limiter.go
 
-	driverToken   chan struct{}   // capacity one. A turn takes the token out while it drives the run
-	completion    *sagaCompletion // nil until a Wait needs it
-	activeCall    *runningCall    // the Call that is in progress, or nil
-	startedRecord *sagaRecord     // the record that Start has just written, or nil: see loadRecord
-	startedAt     time.Time       // when Start wrote it
-	batcher       callBatcher
+	driveSemaphore chan struct{}   // a binary semaphore, which a turn holds while it executes the steps
+	completion     *sagaCompletion // nil until a Wait needs it
+	activeCall     *runningCall    // the Call that is in progress, or nil
+	startedRecord  *sagaRecord     // the record that Start has just written, or nil: see loadRecord
+	startedAt      time.Time       // when Start wrote it
+	batcher        callBatcher
 
 	permit        permitUse     // used if the grain is a run
 	limiterMemory limiterMemory // used if the grain is a limiter
@@ -142,8 +142,8 @@ func (p *sagaProgram) grainKind() grains.Kind {
 
 	// The option Sealed keeps clients from calling Advance, and from setting or clearing the run's reminder.
 	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(base *wire.Grain) *sagaGrain {
-		g := &sagaGrain{program: p, driverToken: make(chan struct{}, 1)}
-		g.driverToken <- struct{}{}
+		g := &sagaGrain{program: p, driveSemaphore: make(chan struct{}, 1)}
+		g.driveSemaphore <- struct{}{}
 		wire.Bind(base, recordStateNumber, "run", &g.run, sagaRecordCodec())
 
 		if !inBrowser && strings.HasPrefix(base.GrainID().Key(), limiterPrefix) {
@@ -165,7 +165,7 @@ func (op sagaOp) reminderMethod() *wire.Method[wire.Tick, struct{}] {
 		},
 		Do: func(ctx context.Context, impl any, tick wire.Tick) (struct{}, error) {
 			switch {
-			case inBrowser: // A browser hosts no runs, so its program need not contain the driver.
+			case inBrowser: // A browser hosts no runs, so its program need not contain the code that executes steps.
 				return struct{}{}, wire.ErrUnsupported
 			case op == opAdmit:
 				return struct{}{}, impl.(*sagaGrain).admit(ctx)
@@ -347,6 +347,7 @@ func (g *sagaGrain) applyRequest(ctx context.Context, op sagaOp, request sagaReq
 		return false, fmt.Errorf("%w: it is %v", ErrTooLate, r.Phase)
 	case op == opAbandon:
 		if r.Phase == Running {
+			// Record the reason, the step and the message of the failure.
 			r.Reason, r.Failed, r.Why = abandoned, r.Step, ErrAbandoned.Error()
 		}
 		r.finish(Abandoned, now)

@@ -29,6 +29,7 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 		return err
 	}
 
+	// Figure adds the value of a metric.
 	f.Figure("martinelli_saga_runs_unfinished", "Unfinished runs of the saga in the cluster. Only one silo reports them.", float64(unfinished), "saga", p.name)
 	f.Figure("martinelli_saga_runs_stuck", "Runs of the saga in the cluster that are stuck. Only one silo reports them.", float64(stuck), "saga", p.name)
 	if stuck > 0 {
@@ -42,8 +43,8 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 	return nil
 }
 
-// ExamineLimits adds a health warning to f if a limiter on this silo may be stalled, because its queue waits for a permit whose
-// run does not confirm that it still uses it. Every silo calls it.
+// ExamineLimits adds a health warning to f if a limiter on this silo, which enforces a concurrency limit, may be stalled, because
+// its queue waits for a permit whose run does not confirm that it still uses it. Every silo calls it.
 func (m startMethod) ExamineLimits(f *wire.Findings) {
 	m.program.unconfirmed.Report(f, wire.Trouble{
 		Area: wire.AreaSaga, Name: m.program.name, What: "runs wait for a concurrency limit whose permit may be lost",

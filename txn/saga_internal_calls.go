@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file contains the calls that runs and limiters make to each other outside of transactions. Thousands of runs may call one
-// parent or one limiter at once, so it is normal that a call is refused with ErrOverloaded. A refused call is retried here after
-// a random delay. The backoff of reminders has no jitter, so with it all refused runs would retry at the same time, at ever
-// longer intervals.
+// This file contains the calls that runs and limiters (the grains that enforce rate and concurrency limits) make to each other
+// outside of transactions. Thousands of runs may call one parent or one limiter at once, so it is normal that a call is refused
+// with ErrOverloaded. A refused call is retried here after a random delay. The backoff of reminders has no jitter, so with it all
+// refused runs would retry at the same time, at ever longer intervals.
 
 const (
 	// internalCallTimeout bounds a call between runs and limiters, including its retries.

@@ -82,7 +82,7 @@ func (g *sagaGrain) commitRequests(ctx context.Context, calls []*batchedCall) ([
 			default:
 				s.Release(request.Name, request.Permit)
 				for _, run := range request.Runs {
-					s.Decline(run, request.Permit.Start)
+					s.Decline(run, request.Permit.Start) // withdraws the run's reservation
 				}
 			}
 		}
@@ -105,6 +105,7 @@ func (g *sagaGrain) changeLimiter(ctx context.Context, change func(*limiter.Stat
 
 		change(&s, limits, time.Now())
 
+		// If the head of the queue needs more runs, load the next stored page into it.
 		if page, ok := s.Refill(); ok {
 			s.Head, err = g.swapPage(ctx, page, nil)
 			if err != nil {
@@ -231,9 +232,9 @@ func (g *sagaGrain) admit(ctx context.Context) error {
 
 	var leases []limiter.Lease
 	err := g.changeLimiter(ctx, func(s *limiter.State, limits limiter.Limits, now time.Time) {
-		leases = s.Check(limits, now)
+		leases = s.Check(limits, now) // the leases whose runs must be queried now
 	})
-	if err != nil || len(leases) == 0 || faults.Is(faults.Permits) {
+	if err != nil || len(leases) == 0 || faults.Is(faults.Permits) { // tests inject that fault to skip the check
 		return err
 	}
 
@@ -264,7 +265,7 @@ func (g *sagaGrain) checkLeases(ctx context.Context, leases []limiter.Lease) err
 		switch {
 		case errs[i] != nil:
 			g.recordUnconfirmed(lease, errs[i])
-		case !replies[i].Waits:
+		case !replies[i].Waits: // the run no longer uses its permit
 			ended = append(ended, lease)
 		}
 	}
@@ -293,6 +294,7 @@ func (g *sagaGrain) recordUnconfirmed(lease limiter.Lease, cause error) {
 
 	if now.Sub(memory.firstUnconfirmed) >= unconfirmedWarningDelay {
 		expiry := lease.Expires.UTC().Format(time.RFC3339)
+		// The health warning ends after maxGap, unless it is recorded again.
 		g.program.unconfirmed.NoteLasting(fmt.Errorf("%s has a permit that expires at %s: %w", g.GrainID().Key(), expiry, cause), maxGap)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/internal/limiter"
 )
 
-// This file contains the code with which a run obeys the limits of a Call. Each step and key has a limiter, which saga_limiter.go
-// implements.
+// This file contains the code with which a run obeys the limits of a Call. Each step and key has a limiter, a grain that grants a
+// permit for each attempt. saga_limiter.go implements it.
 //
 // A run calls the limiter in its own turn, and records in the same turn that it is queued. So the call that wakes it can arrive
 // between the two only if that transaction has to be retried: see permitUse. The limiter calls runs outside of its turn.
@@ -54,10 +54,10 @@ type heldPermit struct {
 	release func()
 }
 
-// permitUse tracks the driver's use of a limiter, from before it asks for a permit until the attempt has ended. It is not stored,
+// permitUse tracks the run's use of a limiter, from before it asks for a permit until the attempt has ended. It is not stored,
 // because no attempt outlives the activation.
 type permitUse struct {
-	limiterKey string // "" if the driver is not using a limiter
+	limiterKey string // "" if the run is not using a limiter
 	joining    bool   // the limiter has queued the run, but the record does not show that yet
 	woken      bool   // the limiter has woken the run meanwhile
 }
@@ -94,7 +94,7 @@ func (s *sagaStep) tolerance() time.Duration {
 // attemptLimitedCall is attemptCall for a step that needs a permit. If no permit is available, the run sleeps until the limiter
 // wakes it. A Call begins only with its first permit, so a run that is cancelled in the queue has nothing to compensate.
 func (d *sagaDriver) attemptLimitedCall(ctx context.Context, def *sagaDefinition, s *sagaStep) error {
-	key, err := s.limitKey(d.seen.Data)
+	key, err := s.limitKey(d.lastRecord.Data)
 	if err != nil {
 		return d.recordFailure(ctx, def, s, fmt.Errorf("the LimitBy of %s: %w", s.name, err), false)
 	}
@@ -138,14 +138,15 @@ func (d *sagaDriver) attemptLimitedCall(ctx context.Context, def *sagaDefinition
 	})
 	defer release()
 
-	if !d.seen.Begun {
+	if !d.lastRecord.Begun {
 		var begun sagaRecord
 		err := d.updateRecord(ctx, nil, func(r *sagaRecord, now time.Time) error {
 			r.beginStep(s, now)
 			begun = *r
 			return nil
 		})
-		if err != nil || !d.seen.isAt(&begun) || !d.seen.Begun || d.idle {
+		// Make no attempt if the run has left this position meanwhile, has not begun the step, or has nothing due.
+		if err != nil || !d.lastRecord.isAt(&begun) || !d.lastRecord.Begun || d.idle {
 			return err
 		}
 	}

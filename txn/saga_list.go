@@ -87,9 +87,9 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 	return r.trimmed()
 }
 
-// trimmed returns the record without the fields that no summary needs. It keeps only the names of signals. Done stays only if a
-// silo of release 0.3 has stored the run without the names of its pivots, because definitionFor then uses Done to decide whether the run
-// can be migrated.
+// trimmed returns the record without the fields that no summary needs. It keeps only the names of signals. Done, the list of passed
+// steps, stays only if a silo of release 0.3 has stored the run without the names of its pivots, because definitionFor then uses
+// Done to decide whether the run can be migrated.
 func (r sagaRecord) trimmed() sagaRecord {
 	names := r.Signals
 	r.Nonce = ""

@@ -35,19 +35,20 @@ func (r *sagaRecord) class() sagaRecord {
 		return sagaRecord{Phase: Completed}
 	}
 
+	// Plan is the hash of the version's steps, and Undo lists the steps to compensate.
 	class := sagaRecord{Phase: Running, Version: r.Version, Plan: r.Plan, Undo: r.Undo}
 	if r.hasStepInFlight() {
 		class.Step = r.Step
 		class.Begun = true
 	}
 
-	if r.Past {
+	if r.Past { // a pivot has succeeded
 		class.Past = true
 		class.Pivots = r.Pivots
 	}
 
 	if r.hasLostPivotNames() {
-		class.Done = r.Done
+		class.Done = r.Done // the steps that the run has passed
 	}
 	if r.Tries >= stuckAfterAttempts || r.Paused {
 		class.Tries = stuckAfterAttempts

@@ -164,6 +164,7 @@ func (r *sagaRecord) decideLoop(s *sagaStep) error {
 
 // migrateLoops replaces each of OpenLoops by its counterpart in the current version. The run must still have its old Version.
 func (r *sagaRecord) migrateLoops(p *sagaProgram) {
+	// Without KnowsLoops, OpenLoops is incomplete. It is rebuilt if this build has the run's steps, whose hash is Plan.
 	if ownDefinition := p.earlier[r.Version]; !r.KnowsLoops && ownDefinition != nil && ownDefinition.hash == r.Plan {
 		r.enterLoops(ownDefinition)
 	}
@@ -201,7 +202,7 @@ func (r *sagaRecord) inferOpenLoop(target *sagaDefinition) {
 	}
 }
 
-// beginRound discards the progress of the step with that name, and increments its round.
+// beginRound discards the progress of the step with that name (its completion, compensation, wait and signal), and increments its round.
 func (r *sagaRecord) beginRound(name string) {
 	round := r.roundOf(name)
 	if _, sent := r.Signals[name]; sent {

@@ -15,6 +15,7 @@ func (r *sagaRecord) postpone(s *sagaStep, data []byte, until, now time.Time) {
 		r.recordEffect(s)
 	}
 
+	// Tries and Spent count the failed attempts, and Again is the time of the next attempt.
 	r.Change++
 	r.Data = data
 	r.Tries = 0
@@ -26,6 +27,7 @@ func (r *sagaRecord) postpone(s *sagaStep, data []byte, until, now time.Time) {
 // catchFailure handles the failure of a step that has Else or PauseOnFailure. The run also pauses if it cannot continue through
 // the Else.
 func (r *sagaRecord) catchFailure(p *sagaDefinition, s *sagaStep, cause error, now time.Time) {
+	// Firm means that a pivot may have taken effect, and Past that one has succeeded.
 	wasPivot := r.Firm && !r.Past // the step was a pivot when it began, regardless of what this build declares
 	if s.fallback != nil && !wasPivot && p.version == r.Version {
 		next := cloneSagaRecord(*r)
@@ -62,7 +64,7 @@ func (r *sagaRecord) timeOut(p *sagaDefinition, s *sagaStep, now time.Time) {
 	case !r.isPastDeadline(now) && s != nil && s.catchesFailure():
 		r.catchFailure(p, s, ErrTimeout, now)
 	case r.Past: // After a pivot the run cannot fail. The wait has a deadline only because another build gave the step an Else.
-		r.Until = time.Time{}
+		r.Until = time.Time{} // the end of the wait for the signal
 	default:
 		r.fail(timedOut, ErrTimeout.Error(), now)
 	}
@@ -72,7 +74,7 @@ func (r *sagaRecord) timeOut(p *sagaDefinition, s *sagaStep, now time.Time) {
 func (r *sagaRecord) resume(now time.Time) {
 	r.Again = time.Time{}
 	r.Queued = ""
-	r.Children.Check = len(r.Children.Running) > 0
+	r.Children.Check = len(r.Children.Running) > 0 // poll the children, because one may be lost
 	r.Children.Waiting = false
 
 	if !r.Paused {

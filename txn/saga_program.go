@@ -49,7 +49,7 @@ type sagaProgram struct {
 	data         dataCodec
 	dependencies map[any]any // keyed by a nil pointer to their type; see WithDependencies
 
-	unconfirmed persistentFailure // a queue on this silo waits for a permit whose run cannot be reached
+	unconfirmed persistentFailure // a queue on this silo waits for a permit of a concurrency limit, whose run cannot be reached
 }
 
 // persistentFailure holds a *wire.Failing. It is an interface because a field of the concrete type would cause that type to be
@@ -590,7 +590,7 @@ func (p *sagaProgram) definitionFor(r *sagaRecord) (*sagaDefinition, error) {
 	case ownDefinition == nil:
 		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: declare Finishes(%[1]d, …) or Moves(%[1]d, …)",
 			r.Version, p.current.version)
-	case ownDefinition.hash != r.Plan:
+	case ownDefinition.hash != r.Plan: // Plan is the hash that the run has stored
 		return nil, fmt.Errorf("version %d has other steps in this silo's build than when the run began: restore them, and give the new steps a new Version",
 			r.Version)
 	case ownDefinition.findMissing(r) != "":

@@ -10,11 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the state machine of a run. The grain (saga_grain.go) and its driver (saga_drive.go) call these methods on a copy
-// of the record inside a transaction, and then store the copy. A run goes through each step by goToNextStep, beginStep (when the
-// sleep before the step is over) and succeed. A failed attempt leads to scheduleRetry, or to fail, after which
-// goToNextCompensation works through Undo backwards. finish ends the run in either direction. nextActionTime tells the driver
-// when to wake.
+// This file is the state machine of a run. The grain (saga_grain.go) and its driver, which executes the steps (saga_drive.go), call
+// these methods on a copy of the record inside a transaction, and then store the copy. A run goes through each step by
+// goToNextStep, beginStep (when the sleep before the step is over) and succeed. A failed attempt leads to scheduleRetry, or to
+// fail, after which goToNextCompensation works through Undo backwards. finish ends the run in either direction. nextActionTime
+// tells the driver when to wake.
 
 // sagaRecord is the transactional state of a run. Its methods are the rules of sagas: they do no I/O and read no clock. The zero
 // record means that there is no run.

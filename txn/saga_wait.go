@@ -6,9 +6,9 @@ import (
 )
 
 // This file computes when a run's sleeps and timeouts end. The record stores when each wait began (Waits) as well as when it ends
-// (Due, Until, Deadline). So a build with another After or Timeout can recompute the end times, and the time that the run has
-// already waited still counts. The driver in saga_drive.go calls applyOptions whenever a run wakes. Like the other methods of the
-// record, these do not read the clock.
+// (Due for a sleep, Until for a signal, Deadline for the saga's Timeout). So a build with another After or Timeout can recompute
+// the end times, and the time that the run has already waited still counts. saga_drive.go calls applyOptions whenever
+// a run wakes. Like the other methods of the record, these do not read the clock.
 
 // sagaWait records since when a run has waited at one step. The options of the current build determine how much of the wait
 // remains.
@@ -39,7 +39,8 @@ func (w *sagaWait) sleepEnd(s *sagaStep) time.Time {
 	return laterTime(w.Reached.Add(s.after), w.At)
 }
 
-// signalDeadline returns when the wait for a step's signal ends, or the zero time if it has no end.
+// signalDeadline returns when the wait for a step's signal ends, or the zero time if it has no end. After a pivot has succeeded
+// (Past), only a step that handles its own failure times out.
 func (r *sagaRecord) signalDeadline(s *sagaStep) time.Time {
 	if w := r.findWait(s.name); w != nil && s.typ == awaitStep && s.timeout > 0 && (!r.Past || s.catchesFailure()) {
 		return w.Began.Add(s.timeout)

@@ -15,7 +15,7 @@ const AlwaysActive = "AlwaysActive"
 
 var errAlwaysActive = errors.New("only silos activate a grain that is always active: call a method of the grain")
 
-// IsAlwaysActive reports whether r is the reminder that keeps its grain active.
+// IsAlwaysActive reports whether r is the reminder that keeps its grain active, and not a durable call (Post).
 func (r Reminder) IsAlwaysActive() bool { return r.Method == alwaysActiveMethod && !r.Post }
 
 // alwaysActiveReminder returns the reminder as it is stored. It is retried indefinitely.

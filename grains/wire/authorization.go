@@ -8,9 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// A silo describes a request of a client or a device in an Asked before rules and hooks authorize it. Package gateway and other
-// endpoints fill in the request, and cluster/internal/guard evaluates the rules and hooks. Packages rules and grains find the
-// Asked in their context with AskedOf, and decode the operation or the arguments only if the application asks for them.
+// A silo describes a request of a client or a device in an Asked before rules and hooks (Config.Authorize and AuthorizeRead)
+// authorize it. Package gateway and other endpoints fill in the request, and cluster/internal/guard evaluates the rules and hooks.
+// Packages rules and grains find the Asked in their context with AskedOf, and decode the operation or the arguments only if the
+// application asks for them.
 //
 // One request may be checked several times. A gateway, the part of a silo that serves clients and devices, may check it before
 // the body has arrived (Early), so that it need not receive a body that it would refuse anyway. The complete request is first
@@ -28,7 +29,7 @@ type Asked struct {
 	InBlock bool
 	// Judged reports whether rules have allowed every part of the transaction that is about to commit.
 	Judged bool
-	// Written holds the variables that the requester's session has changed recently. Reads of those variables must show the
+	// Written holds the variables that the requester's connection has changed recently. Reads of those variables must show the
 	// changes.
 	Written Written
 
@@ -145,7 +146,7 @@ func (a *Asked) Arguments() (any, error) {
 	args := a.Args
 	if IsAboutReminders(method) {
 		c, err := decodeReminderChange(args)
-		if err != nil || !c.Post || c.clear {
+		if err != nil || !c.Post || c.clear { // Post marks a durable call
 			return nil, ErrNoArguments
 		}
 

@@ -167,6 +167,7 @@ func Interrupted(err error, lostSilo func(callee ID) bool) bool {
 		return true
 	case call == nil || call.To.IsZero():
 		return (inDoubt || errors.Is(err, ErrAborted)) && lostSilo(ID{})
+	// PassedOn means that the failed call is one that the method made.
 	case !call.PassedOn || errors.Is(err, ErrNoSuchKind):
 		return false
 	case call.Ended == nil && errors.Is(call, ErrUnknown): // the connection broke, or the callee's silo lost the right to run the turn (ErrFenced)

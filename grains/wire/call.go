@@ -94,7 +94,7 @@ type Interface struct {
 	// Lineage is the fingerprint that the interface had when its numbers were first assigned. Interfaces of the same lineage are
 	// compatible whatever else differs, because numbers keep their meaning. Interfaces of different lineages are not.
 	Lineage uint64
-	// Transparent reports whether the lock file of the interface's package has the line "location transparent". A call to a grain
+	// Transparent reports whether grainc's lock file for the interface's package has the line "location transparent". A call to a grain
 	// on the caller's own silo then behaves like a call to another silo. The setting is not sent and is not part of the
 	// fingerprint, so builds with and without it work together.
 	Transparent bool

@@ -16,8 +16,8 @@ var (
 	errDurableCallSchedule = errors.New("a durable call has no schedule: set a reminder")
 )
 
-// Closed returns an error if no client or device may make the call, regardless of rules and hooks. It returns nil if rules and
-// hooks decide.
+// Closed returns an error if no client or device may make the call, regardless of rules and authorization hooks. It returns nil if
+// rules and hooks decide.
 func (k *GrainKind) Closed(method uint32, args []byte) error {
 	m := k.Method(method)
 	switch {
@@ -42,8 +42,8 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 
 	c, err := decodeReminderChange(args)
 
-	// The called method is remind, so c.Method is the method that it schedules, stores or clears. At one of the framework's
-	// internal kinds (see KindOptions.Sealed), a client may only store durable calls.
+	// The called method is remind, which changes a grain's reminders, so c.Method is the method that it schedules, stores or
+	// clears. At one of the framework's internal kinds (see KindOptions.Sealed), a client may only store durable calls.
 	storesDurableCall := c.Post && !c.clear && c.Method != 0
 	s := c.Schedule
 	switch {

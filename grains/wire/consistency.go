@@ -42,11 +42,12 @@ type Consistency struct {
 	// Followed means that a read must show every change that the variable's watchers on this silo have been notified of. A
 	// process sets it, because such a change is the reason why the process runs.
 	Followed bool
-	// Validated means that a read is part of the conflict check of its transaction. In a cluster with groups, a gateway also sets
-	// it for the fetches and listings of devices. The replica must then have every commit up to its position of the ledger.
+	// Validated means that a read is part of the conflict check of its transaction. If devices make changes in groups, the silos
+	// that serve them also set it for their fetches and listings. The replica must then have every commit up to its position in the
+	// ledger's log.
 	Validated bool
 	// Derived means that the write comes from a process other than an invariant or a trigger, such as dataflow.Bind or
-	// dataflow.Move. Every region runs its own instances of those, so they must not write global variables.
+	// dataflow.Move. Every region runs its own instances of those, so they must not write global variables, which regions share.
 	Derived bool
 	// Process is set for one read or write that a process makes on a silo.
 	Process *ProcessAccess

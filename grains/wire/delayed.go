@@ -47,7 +47,7 @@ func Delayed(c Caller, name string, due time.Time) Caller {
 	return NewCaller(delayedEngine{optionEngine: optionEngine{referenceEngine(c)}, name: name, due: due.UTC()})
 }
 
-// delayedEngine delays the durable calls that Post passes to it. It refuses the calls and writes that would take effect at once.
+// delayedEngine delays the durable calls that stubs pass to it (see Post). It refuses the calls and writes that would take effect at once.
 type delayedEngine struct {
 	optionEngine
 	name string
@@ -141,6 +141,8 @@ func (c *reminderChange) normalize(e Engine, grain ID) error {
 		return nil
 	}
 
+	// The kind must be neither internal to the framework (Sealed) nor a stateless worker, and the method must not belong to an
+	// embedded interface.
 	kind, _ := e.Hosted(grain.kind)
 	if kind.grain != nil && (kind.grain.Sealed || kind.grain.Workers > 0) || c.Method >= embeddedMethods {
 		return &Invalid{

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Denial is the error for a request that a rule or a hook has refused. It is an ErrDenied.
+// Denial is the error for a request that a rule or an authorization hook has refused. It is an ErrDenied.
 type Denial struct {
 	What string // the request, which may name the principal
 	Why  error  // the error of the rule or the hook

@@ -25,7 +25,7 @@ import (
 const embeddedMethods = 1 << 30
 
 // embeddedNumber returns the number under which a method is called at a grain of another kind. It stays the same while the
-// interface keeps its kind and its lock file.
+// interface keeps its kind and its lock file, in which grainc records the numbers of methods.
 func embeddedNumber(method MethodInfo) uint32 {
 	name := method.Of.Kind + "/" + strconv.FormatUint(method.Of.Lineage, 16) + "/" + strconv.FormatUint(uint64(method.Number), 10)
 	return embeddedMethods + uint32(xxh3.HashString(name)%embeddedMethods)
@@ -105,7 +105,7 @@ type embeddedMethod struct {
 
 func (m *embeddedMethod) Info() MethodInfo { return m.info }
 
-// Joins is StreamMethod.Joins.
+// Joins is StreamMethod.Joins: it reports whether a call for the next elements of an iterator needs no turn of its own.
 func (m *embeddedMethod) Joins(streams *Streams, args []byte) bool {
 	stream, ok := m.Handler.(interface{ Joins(*Streams, []byte) bool })
 	return ok && stream.Joins(streams, args)
@@ -141,7 +141,7 @@ func (e embeddedEngine) Call(ctx context.Context, to ID, inv Invocation) error {
 		return notEmbedded(to, info)
 	}
 
-	// The derived number includes the lineage, so the silo must not compare this interface with the grain's own.
+	// The derived number includes the lineage (see Interface), so the silo must not compare this interface with the grain's own.
 	sent := &embeddedMethod{Handler: inv.Method(), info: MethodInfo{Number: embeddedNumber(info), Name: info.Name, Traits: info.Traits}}
 	err := e.Engine.Call(ctx, to, &embeddedCall{Invocation: inv, method: sent})
 
@@ -180,7 +180,7 @@ func (c *embeddedCall) Method() Handler { return c.method }
 // its method's name is enough, even if the kind's generated code lists no embedded interfaces.
 func (k *GrainKind) storedMethod(c *reminderChange) Handler {
 	method := k.embedded[c.Method]
-	if method != nil || c.Post {
+	if method != nil || c.Post { // Post marks a durable call, which has arguments
 		return method
 	}
 

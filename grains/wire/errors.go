@@ -161,7 +161,7 @@ type DecodeFailure struct{ Err error }
 func (e *DecodeFailure) Error() string   { return "cannot decode: " + e.Err.Error() }
 func (e *DecodeFailure) Unwrap() []error { return []error{ErrDecode, e.Err} }
 
-// ErrorTable holds the errors of an interface's package by their numbers in the lock file.
+// ErrorTable holds the errors of an interface's package by their numbers in grainc's lock file.
 type ErrorTable struct {
 	Package string
 	Errors  []ErrorEntry

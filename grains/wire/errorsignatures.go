@@ -25,7 +25,7 @@ import (
 //     through the target of errors.As. A node that lacks the package passes the bytes on.
 //   - *crdt.NoRights and *Invalid have fields of their own.
 //
-// Untrusted sessions get none of these: see ErrorForOrigin.
+// Untrusted sessions (the connections of devices and of API clients) get none of these: see ErrorForOrigin.
 
 const (
 	// The field numbers in an encoded error. They must be consecutive, for withoutTransparencyFields.

@@ -5,8 +5,8 @@ import "slices"
 // The errors of a grain that implements a gRPC service keep their gRPC status. This package does not link gRPC, so package
 // grpcgrain supplies the conversions. The status is sent as an entry of the ErrorTable, and builds that lack the entry skip it.
 
-// StatusNumber is the number of the entry that holds an encoded google.rpc.Status. Protobuf reserves it, so lock files never
-// assign it.
+// StatusNumber is the number of the entry that holds an encoded google.rpc.Status. Protobuf reserves it, so grainc never
+// assigns it.
 const StatusNumber = 19000
 
 // StatusCodec converts between errors and the encoding of google.rpc.Status.

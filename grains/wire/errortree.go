@@ -22,7 +22,7 @@ func truncateErrorText(text string) string {
 }
 
 // Cut truncates the text of an error to at most maxBytes. If that would remove the text of ErrPanic, which follows the value of a
-// method's panic, Cut ends the result with that text. A silo uses it to recognize errors that it must hide from sessions.
+// method's panic, Cut ends the result with that text. A silo uses it to recognize errors that it must hide from untrusted clients.
 func Cut(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text

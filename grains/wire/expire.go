@@ -174,7 +174,7 @@ func ExpireField[T any](field interface{ keeper() *Keeper[T] }, ttl time.Duratio
 	e.renew = func(ctx context.Context, clear bool) error {
 		return writer.WriteReminders(ctx, saved[T]{k}, func(all Reminders) (_ Reminders, err error) {
 			if !clear {
-				err = writer.Takes(all, r)
+				err = writer.Takes(all, r) // fails if the grain has no capacity for the reminder
 			}
 			return all.withChange(reminderChange{r, clear}, time.Now()), err
 		})

@@ -46,7 +46,7 @@ type Activation interface {
 // Cell is a field of transactional state as its host sees it. The host calls it for one transaction at a time: the one that holds
 // the grain's lock.
 type Cell interface {
-	// Number returns the field's number in the lock file, and Name its name in the code.
+	// Number returns the field's number in grainc's lock file, and Name its name in the code.
 	Number() uint32
 	Name() string
 	// Load sets the current value from its encoding; nil is the initial value.

@@ -47,7 +47,7 @@ func (e ifActiveEngine) Call(ctx context.Context, to ID, inv Invocation) error {
 	switch {
 	case IsAboutReminders(inv.Method()) || IsOrdered(inv.Method()): // these run later, in any activation
 		return inapplicable(to, name, "grains.IfActive does not apply to durable calls, ordered calls and reminders")
-	case kind.grain != nil && (kind.grain.Sealed || kind.grain.Workers > 0):
+	case kind.grain != nil && (kind.grain.Sealed || kind.grain.Workers > 0): // the framework's internal kinds, and stateless workers
 		return inapplicable(to, name, "grains.IfActive does not apply to workers, sagas, streams and presence")
 	}
 

@@ -123,8 +123,8 @@ func (i *Interception) Value(key any) any {
 	return i.Context.Value(key)
 }
 
-// InterceptionOf returns the intercepted call, given the context of an interceptor. It returns nil for the context of a hook or a
-// turn.
+// InterceptionOf returns the intercepted call, given the context of an interceptor. It returns nil for the context of an
+// authorization hook or a turn.
 func InterceptionOf(ctx context.Context) *Interception {
 	i, _ := ctx.Value(InterceptionKey{}).(*Interception)
 	return i

@@ -91,13 +91,16 @@ func (r *record) Load(version string, b []byte) error {
 
 func (r *record) Append(b []byte) []byte { return r.append(b) }
 
+// Is records the version under which the record is now stored.
 func (r *record) Is(version string) {
 	r.version = version
 	r.inDoubt = false
 }
 
+// Doubt reports whether the outcome of the last save is unknown.
 func (r *record) Doubt() bool { return r.inDoubt }
 
+// Lost records that the response to a save was lost.
 func (r *record) Lost() { r.inDoubt = true }
 
 // Continued is a field with several records, where each loaded record determines which one to load next.
@@ -434,7 +437,7 @@ func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error]
 			}
 
 			s = l.newSegment(n)
-			err = l.grain.activation.Look(ctx, s)
+			err = l.grain.activation.Look(ctx, s) // loads the record, even in a readonly turn
 			if err == nil && len(s.events) == 0 {
 				err = fmt.Errorf("segment %d of journal %s of %s is missing", n, l.name, l.grain.id)
 			}

@@ -86,8 +86,8 @@ type GrainKind struct {
 	Of *Interface
 	// Delivery delivers the events of streams to the grains. It is nil if they subscribe to no stream.
 	Delivery *Delivery
-	// Lookup describes the kind whose states hold the keys of these grains. It is nil if there is no such kind. An erasure of a
-	// key uses it to remove those states too.
+	// Lookup describes the kind whose states hold the keys of these grains. It is nil if there is no such kind. When the data of a
+	// key is erased, those states are removed too.
 	Lookup *Lookup
 
 	pipelined []uint32
@@ -255,9 +255,9 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 type Lattice interface {
 	// New returns an empty state.
 	New() Object
-	// Effect returns the delta of a prepared operation when actor applies it, or nil if it has no effect. own is the actor's
-	// private record for this variable (its dot counter, its row of a counter), and nil at first. newOwn replaces it, and must be
-	// durable before the delta becomes visible.
+	// Effect returns the delta of a prepared operation when actor applies it, or nil if it has no effect. An actor is a replica,
+	// the ledger or a device. own is the actor's private record for this variable (its dot counter, its row of a counter), and nil
+	// at first. newOwn replaces it, and must be durable before the delta becomes visible.
 	Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, err error)
 }
 

@@ -19,6 +19,7 @@ import (
 
 // CloneTime returns a time as it arrives at another silo: in UTC, and without a monotonic reading.
 func CloneTime(v time.Time) time.Time {
+	// Tests inject the fault Location to disable location transparency, here and below.
 	if faults.Is(faults.Location) {
 		return v
 	}

@@ -145,6 +145,7 @@ func RefusedArguments(k Kind, number uint32, args []byte, s meter.Scale) *BadArg
 	if method.Info().Stream {
 		args = AppendBytes(nil, pullArgs, args)
 	}
+	// WeighCall checks how much memory the decoding would take.
 	if WeighCall(k, number, args, s) != nil {
 		return nil
 	}

@@ -26,7 +26,7 @@ import (
 //	zero byte, layer 2, layer 3         with a downgrade to version 2 only
 //	zero byte, layer 3                  with no downgrade
 const (
-	layerField  = 19000 // protobuf reserves it, so lock files never assign it
+	layerField  = 19000 // protobuf reserves it, so grainc never assigns it
 	noDowngrade = 0
 )
 

@@ -41,7 +41,7 @@ func (v *Values) Origin() (o Origin) {
 	return o
 }
 
-// Written returns the variables that the calling session has changed recently. v may be nil.
+// Written returns the variables that the calling client has changed recently. v may be nil.
 func (v *Values) Written() Written {
 	if v == nil {
 		return 0
@@ -53,7 +53,7 @@ func (v *Values) Written() Written {
 // silo calls it for all values that a client has sent.
 func (v *Values) From(o Origin) *Values { return v.FromSession(o, 0) }
 
-// FromSession is like From, for a session that has changed variables recently.
+// FromSession is like From, for a client whose connection has changed variables recently.
 func (v *Values) FromSession(o Origin, w Written) *Values {
 	if v.Origin() == o && v.Written() == w && v.Claims() == nil && v.workOrNil() == nil {
 		return v

@@ -547,6 +547,7 @@ func ReadMap[M ~map[K]V, K comparable, V any](r *Reader, m M, decodeKey func([]b
 		return m
 	}
 
+	// In a dry run, meter.Pointers and meter.Entry count the memory of the value's pointers and of the map's new entry.
 	meter.Pointers[V](v.b)
 	decodedValue, err := decodeValue(v.b)
 	if err != nil {

@@ -106,7 +106,7 @@ func (f *mergedField) add(r *Reader) {
 		r.Refuse("the parts of a key or a value are too large to be joined")
 		return
 	case f.occurrences == 2: // f.b still aliases the message, so it is copied
-		meter.Refuse(m) // a dry run could not measure what is decoded from the copy, so it fails
+		meter.Refuse(m) // a dry run (decode_limits.go) could not measure the memory of what is decoded from the copy, so it fails
 		f.b = append(make([]byte, 0, 2*(len(f.b)+len(m))), f.b...)
 	}
 

@@ -195,7 +195,7 @@ const otherKindPrefix = "\xf7\x9ckind\xc1\x8e"
 func NamesOtherKind(encoded []byte) bool { return bytes.Contains(encoded, []byte(otherKindPrefix)) }
 
 // isOtherKind reports whether a reference must be encoded with its kind. A test's fake reference, whose ID has no kind, counts as
-// the declared kind.
+// the declared kind. So does every reference while a test injects the fault Reference.
 func isOtherKind(declared string, id ID) bool {
 	return id.kind != declared && id.kind != "" && !faults.Is(faults.Reference)
 }

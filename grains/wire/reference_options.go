@@ -45,7 +45,7 @@ func withAdvice(err error, advice string) error {
 
 // Silos of release 0.5 know neither these method numbers nor ifActiveFlag, so they refuse the requests that they would misread.
 const (
-	// delayMethod is a second number of the method remind, under which delayed calls are stored.
+	// delayMethod is a second number of the method remind (reminder.go), under which delayed calls are stored.
 	delayMethod = reservedMethods + 32
 	// alwaysActiveMethod is the method that the reminder of an always-active grain calls.
 	alwaysActiveMethod = reservedMethods + 33

@@ -144,7 +144,7 @@ func IsAboutReminders(m Handler) bool {
 	return ok
 }
 
-// Subject returns the method name under which rules and hooks authorize a call. That is usually the name of the called method. A
+// Subject returns the method name under which rules and authorization hooks check a call. That is usually the name of the called method. A
 // request that sets or clears a reminder, or stores a durable call, has the name of the method that silos would call. An error
 // means that the method cannot be called in that way.
 func (k *GrainKind) Subject(method Handler, args []byte) (name string, err error) {

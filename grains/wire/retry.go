@@ -114,7 +114,7 @@ func StillUnknown(refusal error, to ID, inv Invocation, id BlockID) error {
 
 	detail := "it may have run in an earlier attempt, and the last one failed"
 	for _, reason := range []string{last.Detail, last.Cause.Error()} {
-		reason = WithoutFate(reason)
+		reason = WithoutFate(reason) // removes the text of ErrNotExecuted or ErrUnknown from the end
 		if reason != "" {
 			detail += ": " + reason
 		}

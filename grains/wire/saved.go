@@ -12,7 +12,7 @@ import (
 
 // Saved is a field of durable state as its host sees it. The host uses it only in a turn of its grain.
 type Saved interface {
-	// Number returns the field's number in the lock file, and Name its name in the code.
+	// Number returns the field's number in grainc's lock file, and Name its name in the code.
 	Number() uint32
 	Name() string
 	// Version returns the storage's version of the value that was last loaded or saved, or "" if there is none.

@@ -38,7 +38,7 @@ type producer[A, R any] struct {
 	m           *StreamMethod[A, R]
 	host        StreamHost
 	encoded     bool            // the reader is on another node, so batches hold encodings
-	forSession  bool            // the reader is an untrusted session: see ErrorForOrigin
+	forSession  bool            // the reader is an untrusted client: see ErrorForOrigin
 	run         func()          // the body of the method's goroutine
 	methodCtx   context.Context // the context that the method was given
 	cancel      context.CancelCauseFunc
@@ -447,7 +447,7 @@ func (s *producer[A, R]) put(v R, err error, fromHost bool) {
 	switch {
 	case s.encoded:
 		table := s.m.Errors
-		if err != nil && s.forSession {
+		if err != nil && s.forSession { // an untrusted client gets no details about the errors of other packages
 			table = table.withoutTransparency()
 		}
 

@@ -9,9 +9,9 @@ import (
 )
 
 // A reader may follow only the rows of one key of a view, which dataflow.Group calls a group. A client or a device that is
-// connected by a session follows those rows like a separate view, under a name of their own: the view's name, groupSeparator, and
-// the encoded key in hex. A silo of an earlier release knows no view of that name. For grains that are placed together, see
-// grouping.go.
+// connected through Silo.Edges or Silo.API follows those rows like a separate view, under a name of their own: the view's name,
+// groupSeparator, and the encoded key in hex. A silo of an earlier release knows no view of that name. For grains that are placed
+// together, see grouping.go.
 
 // groupSeparator separates the view from the key in the name of a group.
 const groupSeparator = "#group="
@@ -44,7 +44,7 @@ func KeyOfEntry(entry []byte) []byte {
 type groupKey struct{}
 
 // WithGroup returns a context in which Engine.Follow need only return the group of that name. Clients and devices that are
-// connected by a session make use of that.
+// connected through Silo.Edges or Silo.API make use of that.
 func WithGroup(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, groupKey{}, name)
 }

@@ -86,6 +86,7 @@ func (d *decoder) errorValue(all []Field, encoded []byte) *Error {
 		d.out = AppendText(append(d.out, `,"name":`...), known.Name)
 		if known.Type != nil {
 			d.write(`,"value":`)
+			// The payload is a whole message.
 			err = d.standalone(known.Type, payload).inField("value")
 		}
 

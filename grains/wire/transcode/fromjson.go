@@ -445,7 +445,7 @@ func (e *encoder) reference(t *Type) *Error {
 	if e.literal("null") {
 		return nil
 	}
-	if t.withKind && e.peek() == '{' {
+	if t.allowsOtherKind && e.peek() == '{' {
 		return e.referenceWithKind()
 	}
 

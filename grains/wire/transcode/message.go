@@ -3,7 +3,7 @@ package transcode
 // This file converts the application's protobuf messages. They are base64, unless their package has //grain:protojson.
 
 func (e *encoder) protoMessage(number uint32, t *Type) *Error {
-	if t.message == nil {
+	if t.protoJSON == nil {
 		return e.binary(number, t)
 	}
 
@@ -12,7 +12,7 @@ func (e *encoder) protoMessage(number uint32, t *Type) *Error {
 		return failure
 	}
 
-	encoded, err := t.message.Encode(json)
+	encoded, err := t.protoJSON.Encode(json)
 	if err != nil {
 		return e.wrap(err)
 	}
@@ -22,12 +22,12 @@ func (e *encoder) protoMessage(number uint32, t *Type) *Error {
 }
 
 func (d *decoder) protoMessage(t *Type, encoded []byte) *Error {
-	if t.message == nil {
+	if t.protoJSON == nil {
 		d.out = appendBlob(d.out, encoded)
 		return nil
 	}
 
-	out, err := t.message.AppendJSON(d.out, encoded)
+	out, err := t.protoJSON.AppendJSON(d.out, encoded)
 	if err != nil {
 		return decodeError(err.Error())
 	}

@@ -8,7 +8,7 @@ import (
 
 // A variable keeps each value in the version of its type that the writer's build had. Only the application's codec can migrate
 // the value to another version, and only that codec refuses a NaN. This file lets a Type call that codec. An unversioned encoding
-// is the encoding of one version, without the layer that records the version.
+// is the encoding of one version, without the layer, the wrapper that records the version (migrate.go of package wire).
 
 // Through takes the type of a variable, and returns a type that passes the variable's values through the application's codec
 // (values.Recode), in both directions. The type of those values is the last element of t.Of. The argument may be nil.

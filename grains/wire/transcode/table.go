@@ -29,7 +29,7 @@ type Kind struct {
 	Key       string
 	KeyFields []string
 	Methods   []*Method
-	// Value is a variable's lattice, a view's element, a stream's event or a saga's data.
+	// Value is a variable's CRDT type, a view's element, a stream's event or a saga's data.
 	Value *Type
 	// Paged reports whether a view is ordered. The elements of such a view are entries, each of a group's key and a row.
 	Paged   bool

@@ -30,10 +30,10 @@ func (t *Type) ToJSONUpTo(dst, encoded []byte, maxSize int) ([]byte, error) {
 }
 
 // ToJSONChecked is like ToJSON, and also reports whether it has omitted a field that a struct does not have.
-func (t *Type) ToJSONChecked(encoded []byte) (json []byte, leftOut bool, err error) {
+func (t *Type) ToJSONChecked(encoded []byte) (json []byte, omittedField bool, err error) {
 	d := decoder{maxSize: math.MaxInt}
 	err = d.stored(t, encoded)
-	return d.out, d.leftOut, err
+	return d.out, d.omittedField, err
 }
 
 // stored decodes a value as a kind stores it.
@@ -62,8 +62,8 @@ type decoder struct {
 	out            []byte
 	depth, maxSize int
 	// mergeBudget is how many more bytes may be copied to merge submessages whose field occurs several times.
-	mergeBudget int
-	leftOut     bool
+	mergeBudget  int
+	omittedField bool
 }
 
 func decodeError(reason string) *Error {
@@ -176,7 +176,7 @@ func (d *decoder) standalone(t *Type, message []byte) (err *Error) {
 func (d *decoder) reference(t *Type, message []byte) *Error {
 	_, key, err := lastOccurrence(message, 1, protowire.BytesType)
 	switch {
-	case err != nil && t.withKind:
+	case err != nil && t.allowsOtherKind:
 		return d.referenceWithKind(message)
 	case err != nil && wire.NamesOtherKind(message):
 		return decodeError("the reference is to a grain of another kind than the declared one, which JSON cannot express. Declare the grain's own interface")
@@ -245,7 +245,7 @@ func (d *decoder) locate(t *Type, message []byte, spans []span) *Error {
 			return decodeError(err.Error())
 		}
 
-		// Only the unknown fields of structs count as left out.
+		// Only the unknown fields of structs count as omitted.
 		known := t.Class != Struct
 		for range t.Fields { // search from the previous field, because most writers keep the order
 			if t.Fields[n].Number == uint32(f.Number) {
@@ -261,7 +261,7 @@ func (d *decoder) locate(t *Type, message []byte, spans []span) *Error {
 			n = (n + 1) % len(t.Fields)
 		}
 
-		d.leftOut = d.leftOut || !known
+		d.omittedField = d.omittedField || !known
 	}
 
 	return nil

@@ -46,8 +46,8 @@ const (
 type Type struct {
 	Name  string // in the schema of its package
 	Class Class
-	// Lattice is the wire.TypeSchema.Class of a lattice: the name of a type of package crdt, such as "Set", or "lattice" for a
-	// struct of lattices, or "own" for a lattice with an encoding of its own.
+	// Lattice is the wire.TypeSchema.Class of a lattice, which is the CRDT type of a variable: the name of a type of package crdt,
+	// such as "Set", or "lattice" for a struct of lattices, or "own" for a lattice with an encoding of its own.
 	Lattice string
 	// MergesFields reports whether a lattice "Map" has variable.MergeFields. The schema gives it the class "MergingMap".
 	MergesFields bool
@@ -61,8 +61,8 @@ type Type struct {
 	To *Kind
 
 	entry *Type // the entry type of a map
-	// message converts a Proto to its standard JSON. It is nil for base64.
-	message wire.MessageJSON
+	// protoJSON converts a Proto to its standard JSON. It is nil for base64.
+	protoJSON wire.MessageJSON
 	// version and storedRaw specify how a kind stores the value: tagged with its version if that is 2 or higher (see stored.go), or
 	// as raw bytes without a message around them.
 	version   uint32
@@ -70,8 +70,8 @@ type Type struct {
 	recode    func([]byte) ([]byte, error) // see Through
 	// ambiguous is true if the value identifies an element or a key of a variable, and JSON omits a part of it.
 	ambiguous bool
-	// withKind is true if a Reference may name a grain of another kind: see ReferenceWithKind.
-	withKind bool
+	// allowsOtherKind is true if a Reference may name a grain of another kind: see ReferenceWithKind.
+	allowsOtherKind bool
 }
 
 // Field is a field of a struct, a parameter, a signal or an error.
@@ -223,11 +223,11 @@ func (r resolver) typ(name string) *Type {
 		t.Class, t.To = Reference, r.referredKind(strings.TrimPrefix(name, "&"))
 	case ReferenceWithKind:
 		t.Class = Reference
-		t.withKind = true
+		t.allowsOtherKind = true
 	case "proto":
 		t.Class = Proto
 		if !r.table.base64 {
-			t.message = r.schema.Messages[name]
+			t.protoJSON = r.schema.Messages[name]
 		}
 	case "pointer":
 		t.Class = Pointer
@@ -274,8 +274,8 @@ func (t *Type) hidesFields(seen map[*Type]bool) bool {
 	}
 
 	seen[t] = true
-	hides := func(component *Type) bool { return component.hidesFields(seen) }
-	return slices.ContainsFunc(t.Of, hides) || slices.ContainsFunc(t.Fields, func(f Field) bool { return f.Name == Hidden || hides(f.Type) })
+	omitsFields := func(component *Type) bool { return component.hidesFields(seen) }
+	return slices.ContainsFunc(t.Of, omitsFields) || slices.ContainsFunc(t.Fields, func(f Field) bool { return f.Name == Hidden || omitsFields(f.Type) })
 }
 
 func (r resolver) resolveBasic(t *Type) {
