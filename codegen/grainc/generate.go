@@ -22,8 +22,8 @@ import (
 
 // This file passes the packages through all stages, and returns the text of their files in memory. run (main.go) calls generate
 // once, and writes files only if no package has an error. For each package, result.add checks it, parses its lock file, assigns
-// the model's numbers from that file, and generates the code. The TypeScript and the OpenAPI document cover all packages, so
-// addClients generates them at the end.
+// the numbers of methods and fields from that file, and generates the code. The model (check.Model) describes the declarations of
+// one package. The TypeScript and the OpenAPI document cover all packages, so addClients generates them at the end.
 
 // file is a path and the text that it should hold. If text is nil, the file should not exist.
 type file struct {
@@ -210,10 +210,13 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		return err
 	}
 
+	// A new package gets location transparency, with which local calls behave like remote calls. Offered means that the lock file
+	// has that setting as a comment, so the user has already been told about it.
 	if lockFile.IsNew() && !lockFile.Offered && !lacksTransparency(previousCode) {
 		lockFile.Transparent = true
 	}
 
+	// A Lenient warning fails -strict only in a package with location transparency.
 	if lockFile.Transparent && slices.ContainsFunc(problems, func(p load.Problem) bool { return p.Lenient }) {
 		r.failsStrict = true
 	}
@@ -240,7 +243,7 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		}
 	}
 	r.files = append(r.files, files...)
-	if m.Described() {
+	if m.Described() { // the package has a schema, so there is something to describe to clients
 		r.clientModels = append(r.clientModels, m)
 	}
 	if r.proto != "" && !m.Empty() {

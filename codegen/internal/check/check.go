@@ -12,10 +12,10 @@ import (
 )
 
 // This file contains Check, the first pass over a package, which grainc calls once for each package that it generates code for.
-// Check reads interfaces first, then implementations, lattices and package-level variables, and finally inspects function bodies
-// for warnings. Grain interfaces, their methods and keys, and the package's errors are read here; the other features have their
-// own files. A checker method that finds a problem reports it and continues. Many methods compare len(c.problems) before and
-// after a step to see whether the step failed.
+// Check reads interfaces first, then implementations, lattices (CRDT types) and package-level variables, and finally inspects
+// function bodies for warnings. Grain interfaces, their methods and keys, and the package's errors are read here; the other
+// features have their own files. A checker method that finds a problem reports it and continues. Many methods compare
+// len(c.problems) before and after a step to see whether the step failed.
 
 const (
 	grainsPath   = load.Module + "/grains"
@@ -173,8 +173,8 @@ func (c *checker) warn(pos token.Pos, format string, args ...any) {
 	c.problems = append(c.problems, load.Problem{Pos: c.program.Fset.Position(pos), Text: fmt.Sprintf(format, args...), Warning: true})
 }
 
-// warnLeniently is like warn, but the warning fails -strict only in a package with location transparency. It is for code that
-// release 0.5 accepted with -strict: see load.Problem.Lenient.
+// warnLeniently is like warn, but the warning fails -strict only in a package with location transparency, where local calls behave
+// like remote calls. It is for code that release 0.5 accepted with -strict: see load.Problem.Lenient.
 func (c *checker) warnLeniently(pos token.Pos, format string, args ...any) {
 	c.warn(pos, format, args...)
 	c.problems[len(c.problems)-1].Lenient = true
@@ -215,8 +215,8 @@ func (c *checker) readInits() {
 	}
 }
 
-// refuseBlankName reports a variable, a node, a process or a file store that is assigned to _, because generated code could not
-// refer to it.
+// refuseBlankName reports a variable, a dataflow operator (node), a process or a file store that is assigned to _, because
+// generated code could not refer to it.
 func (c *checker) refuseBlankName(name *ast.Ident, value ast.Expr) {
 	t := c.p.Info.TypeOf(value)
 	if t != nil && (load.IsShared(t) || load.IsRule(t) || load.IsFileStore(t)) && !(sagaReader{c}).isSagaRef(value) {

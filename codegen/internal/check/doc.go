@@ -6,13 +6,13 @@
 //
 //   - [Check] reads the declarations and their directives into a Model. The methods of checker do this work. They collect
 //     problems and continue, so that the user sees all errors at once.
-//   - [Model.Number] compares the model with the lock file, grain_gen.lock (package lock). The methods of numberer assign numbers
-//     and JSON names to methods, fields, states and errors. They reject changes that would cause stored or sent data to be
-//     misread or lost.
+//   - [Model.Number] compares the model with the lock file, grain_gen.lock (package lock). The methods of lockFileUpdater assign
+//     numbers and JSON names to methods, fields, states and errors. They reject changes that would cause stored or sent data to
+//     be misread or lost.
 //   - [Model.Variants] splits the model by build constraints, and [Model.Schema] builds the table of types that silos read at run
 //     time. The methods of schemaBuilder fill that table.
 //
-// Many files cover one feature, and hold the checker, numberer and schemaBuilder methods for that feature.
+// Many files cover one feature, and hold the checker, lockFileUpdater and schemaBuilder methods for that feature.
 //
 // # What the files share
 //
@@ -27,8 +27,8 @@
 // and results), storedType (no references to grains), valueType (also encoded identically by all builds) or elementType
 // (comparable with ==). Each of these returns nil after reporting an error.
 //
-// The numberer, n, updates the lock file n.f in memory. An entry of a section consists of a number, a name and a shape, with
-// annotations such as the widths of its integers (Bits). Removed declarations are detected by marking those that still exist:
+// The lockFileUpdater, n, updates the lock file n.f in memory. An entry of a section consists of a number, a name and a shape,
+// with annotations such as the widths of its integers (Bits). Removed declarations are detected by marking those that still exist:
 //
 //   - n.f.Section returns a section, creates it if necessary, and marks it as declared. Has and Peek change nothing, but they
 //     also see the sections that Section has just created. Unused lists the unmarked sections.

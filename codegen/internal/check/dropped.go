@@ -16,6 +16,10 @@ import (
 // //grain:dropped. Check collects those directives (readDrops). Model.Number then finds what is in the lock file but no longer in
 // the source: single entries (reportRemoved), whole sections (reportOrphans), and the former kind of an interface (lockKind). The
 // file ends with upgradeLockFile, which prepares a lock file of format 1 for these checks.
+//
+// The lock file, n.f, has a section for each declaration. Peek returns a section without marking it as still declared. Unused and
+// Missing list the sections and the entries that are not marked. A retired entry was removed from the source, and only reserves
+// its number.
 
 // dropCategories are the words that may follow //grain:dropped.
 var dropCategories = []string{"field", "state", "method", "subscription", "kind", "variable", "stream", "process", "saga", "signal", "files", "version"}
@@ -40,13 +44,13 @@ func (c *checker) readDrops() {
 }
 
 // isDropped reports whether the package has a //grain:dropped for subject, such as "variable taps".
-func (n *numberer) isDropped(subject string) bool {
+func (n *lockFileUpdater) isDropped(subject string) bool {
 	_, dropped := n.m.Drops[subject]
 	return dropped
 }
 
 // refuseStaleDrop reports a //grain:dropped of something that is still declared. It would hide a later removal.
-func (n *numberer) refuseStaleDrop(subject string) {
+func (n *lockFileUpdater) refuseStaleDrop(subject string) {
 	if pos, dropped := n.m.Drops[subject]; dropped {
 		n.reportInvalid(pos, "//grain:dropped %s, but the package still declares it: remove the declaration, or this comment", subject)
 	}
@@ -55,7 +59,7 @@ func (n *numberer) refuseStaleDrop(subject string) {
 // reportRemoved reports the entries of s that are no longer declared and have no //grain:dropped. category is the word for such
 // an entry in //grain:dropped, such as "field", and prefix begins its name there, such as "Order.". If hasData is not nil, only
 // the entries for which it returns true have stored data and are reported.
-func (n *numberer) reportRemoved(pos token.Pos, s *lock.Section, category, prefix string, hasData func(*lock.Entry) bool) {
+func (n *lockFileUpdater) reportRemoved(pos token.Pos, s *lock.Section, category, prefix string, hasData func(*lock.Entry) bool) {
 	missing := s.Missing()
 	for _, e := range s.Entries {
 		name := category + " " + prefix + e.Name
@@ -72,7 +76,7 @@ func (n *numberer) reportRemoved(pos token.Pos, s *lock.Section, category, prefi
 }
 
 // renameFailed reports whether a //grain:was with the name of e was rejected, which explains why e seems to have been removed.
-func (n *numberer) renameFailed(e *lock.Entry) bool {
+func (n *lockFileUpdater) renameFailed(e *lock.Entry) bool {
 	return slices.ContainsFunc(n.problems, func(p load.Problem) bool { return strings.Contains(p.Text, "//grain:was "+e.Name+",") })
 }
 
@@ -92,7 +96,7 @@ var removalEffects = map[string]string{
 
 // reportOrphans reports the sections whose declaration has been removed, or marks them as dropped if the package has a
 // //grain:dropped for them. It must run after every declaration has requested its section.
-func (n *numberer) reportOrphans() {
+func (n *lockFileUpdater) reportOrphans() {
 	for _, s := range n.f.Unused("view ") {
 		n.f.Remove(s) // a view can be computed again
 	}
@@ -154,9 +158,9 @@ func hasStoredEntries(s *lock.Section) bool {
 	return slices.ContainsFunc(s.Entries, func(e *lock.Entry) bool { return !e.Retired && (!isInterface || isStoredCall(e)) })
 }
 
-// lockKind locks the kind of the interface i, whose section is s. All data of its grains is stored under the kind. So a changed
+// lockKind records the kind of the interface i in its section s. All data of its grains is stored under the kind. So a changed
 // kind is an error if the grains store anything, and a warning otherwise.
-func (n *numberer) lockKind(s *lock.Section, i *Interface) {
+func (n *lockFileUpdater) lockKind(s *lock.Section, i *Interface) {
 	for _, title := range n.f.Titles("interface ") {
 		other := n.f.Peek(title)
 		if other != s && other.Kind == i.Kind && s.Kind != i.Kind && hasStoredEntries(other) {
@@ -183,7 +187,7 @@ func (n *numberer) lockKind(s *lock.Section, i *Interface) {
 }
 
 // hasStored reports whether the grains of a kind, whose interface has the section s, may have stored anything.
-func (n *numberer) hasStored(s *lock.Section, kind string) bool {
+func (n *lockFileUpdater) hasStored(s *lock.Section, kind string) bool {
 	return hasStoredEntries(s) || slices.ContainsFunc([]string{"state ", "subscriptions ", "place ", "group "}, func(prefix string) bool {
 		section := n.f.Peek(prefix + kind)
 		return section != nil && !section.Dropped && hasStoredEntries(section)
@@ -196,7 +200,7 @@ var generatedInterface = regexp.MustCompile(`(?m)^func Get(\w+)\(.*\n\treturn .*
 // upgradeLockFile adds the kinds of interfaces to a lock file of format 1. It takes them from previous, the code that was
 // generated with that file. Such a file also has sections for declarations that were removed long ago. Sections that previous
 // does not mention count as dropped.
-func (n *numberer) upgradeLockFile(previous string) {
+func (n *lockFileUpdater) upgradeLockFile(previous string) {
 	kinds := map[string]string{}
 	for _, match := range generatedInterface.FindAllStringSubmatch(previous, -1) {
 		kinds[match[1]] = match[2]
@@ -237,7 +241,7 @@ func (n *numberer) upgradeLockFile(previous string) {
 
 // guessKind returns the kind that an interface of the lock file most likely had. That is its present kind if it has kept its
 // name, or if it was renamed and has a //grain:kind. Otherwise it is the default for the old name.
-func (n *numberer) guessKind(name string) string {
+func (n *lockFileUpdater) guessKind(name string) string {
 	for _, i := range n.m.Interfaces {
 		if hasOwnKind := i.Kind != n.m.Prefix+"."+i.Name; i.Name == name || i.Was == name && hasOwnKind {
 			return i.Kind

@@ -9,9 +9,9 @@ import (
 
 // This file warns of a trap in dataflow graphs. Views are sets, so a sum, a count or a fold sees equal elements only once. An
 // upstream Map, FlatMap or Union, or a list or a text as a source, can produce equal elements, and then contributions are lost.
-// The application states its intent by wrapping an input in flow.All (count each contribution) or flow.Once (count equal
-// elements once). checker.readNode calls warnOfDuplicates for each node. It searches upstream for such an operator with neither
-// wrapper in between.
+// The application states its intent by wrapping an input in flow.All (count each contribution) or flow.Once (count equal elements
+// once). checker.readNode calls warnOfDuplicates for each node (flow.Node), which is one operator of a graph. It searches upstream
+// for such an operator with neither wrapper in between.
 
 // flowCall returns e and the name of the called function if e is a call to package flow. Otherwise it returns nil and "".
 func flowCall(info *types.Info, e ast.Expr) (*ast.CallExpr, string) {

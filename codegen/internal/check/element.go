@@ -11,7 +11,8 @@ import (
 // This file decides which types variables and views can hold. Elements of sets and keys are compared by ==, so they must not
 // contain floats, pointers, times, or anything else for which == does not compare the value (see elementTypeProblem). The values
 // of maps and registers, and the elements of views, are compared by their encodings, so all builds must encode them identically.
-// The methods that read variables and nodes call elementType and valueType, which return nil after reporting an error.
+// The methods that read variables and dataflow operators call elementType and valueType, which return nil after reporting an
+// error.
 
 // elementType is like typeOf, for the elements of sets, and for keys.
 func (c *checker) elementType(pos token.Pos, subject string, t types.Type) *Type {

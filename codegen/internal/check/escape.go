@@ -29,11 +29,11 @@ import (
 // interface holds. A function of another module that gets a value in an interface may call its exported methods, as fmt calls
 // String, and may read the names of its type and fields, as encoding/json does.
 type escapeAnalysis struct {
-	dispatched    map[string]bool     // names of the interface methods that the code mentions; normalizer.writeObject adds them
-	visibilities  typeutil.Map        // maps named types to their visibility
-	minVisibility visibility          // the minimum visibility, which applies to every type
-	inKnownCall   map[*ast.Ident]bool // uses of other modules' functions that noteCall has dealt with
-	written       map[escapedMember]bool
+	interfaceMethodNames map[string]bool     // names of the interface methods that the code mentions; normalizer.writeObject adds them
+	visibilities         typeutil.Map        // maps named types to their visibility
+	minVisibility        visibility          // the minimum visibility, which applies to every type
+	inKnownCall          map[*ast.Ident]bool // uses of other modules' functions that noteCall has dealt with
+	written              map[escapedMember]bool
 }
 
 // visibility is how much of a type the code of other Go modules may observe at run time.
@@ -52,7 +52,7 @@ type escapedMember struct {
 }
 
 func newEscapeAnalysis() escapeAnalysis {
-	return escapeAnalysis{dispatched: map[string]bool{}, inKnownCall: map[*ast.Ident]bool{}, written: map[escapedMember]bool{}}
+	return escapeAnalysis{interfaceMethodNames: map[string]bool{}, inKnownCall: map[*ast.Ident]bool{}, written: map[escapedMember]bool{}}
 }
 
 // verbPrintingNames matches the verbs of package fmt that print names: %T, %+v and %#v.
@@ -189,7 +189,7 @@ func (n *normalizer) writeEscaped() {
 		for m := range types.NewMethodSet(types.NewPointer(t)).Methods() {
 			// A method counts if the code may call it through an interface, or if another module may. Index is the path
 			// through embedded fields.
-			if f := m.Obj(); (n.dispatched[f.Name()] || level > 0 && f.Exported()) && markWritten(f.Name()) {
+			if f := m.Obj(); (n.interfaceMethodNames[f.Name()] || level > 0 && f.Exported()) && markWritten(f.Name()) {
 				n.put("\nmethod %d %s %v", i, f.Name(), m.Index()[:len(m.Index())-1])
 				n.writeObject(f)
 			}

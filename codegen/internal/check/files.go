@@ -10,8 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file handles package-level file stores (files.Of, files.By) in all three passes. The checker reads the declaration, the
-// numberer locks its key, and the schemaBuilder adds it to the schema table.
+// This file handles package-level file stores (files.Of, files.By) in all three passes. Such a store holds one file for each key.
+// The checker reads the declaration, the lockFileUpdater records its key type in the lock file, and the schemaBuilder adds it to
+// the schema table, which describes the package's data at run time.
 
 const filesPath = load.Module + "/grains/files"
 
@@ -48,8 +49,8 @@ func (c *checker) readFileStore(v *types.Var, call *ast.CallExpr) string {
 	return name
 }
 
-// lockFileStores locks the key type of each store.
-func (n *numberer) lockFileStores() {
+// lockFileStores records the key type of each store in the lock file, and rejects a change of it.
+func (n *lockFileUpdater) lockFileStores() {
 	for _, f := range n.m.FileStores {
 		s := n.f.Section("files " + f.DeclaredName)
 		n.lockKey(f.Pos, s, f.Key, "declare a store with another name")

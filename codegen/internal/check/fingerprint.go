@@ -18,9 +18,9 @@ import (
 // that its further levels repeat.
 const hashRounds = 128
 
-// shapeHashes hashes types by how they are encoded: by their class and, in structs, by the numbers of fields. The names of Go
-// types and fields are not part of it, since they are not encoded. Each round of hashShapes looks one level deeper, so that
-// recursive types need no other treatment.
+// shapeHashes hashes types by how they are encoded: by their Class (such as Int or Slice) and, in structs, by the numbers of
+// fields. The names of Go types and fields are not part of it, since they are not encoded. Each round of hashShapes looks one
+// level deeper, so that recursive types need no other treatment.
 type shapeHashes struct {
 	types []*Type
 	index map[*Type]int
@@ -96,8 +96,8 @@ func hash64(b []byte) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// fingerprint hashes an interface whose methods and types have their numbers: the methods by number, with names, traits and the
-// shapes of their parameters and results, and the shape of the key.
+// fingerprint hashes an interface whose methods and types have their numbers: the methods by number, with their names, their
+// traits (such as ReadOnly) and the encodings of their parameters and results, and the text form of the key.
 func (m *Model) fingerprint(i *Interface) uint64 {
 	var roots []*Type
 	for _, method := range i.Methods {

@@ -11,9 +11,9 @@ import (
 
 // This file rejects invalid uses of global variables, which are declared with variable.Global and shared by the clusters of
 // several regions. The checker rejects types that cannot be global, and dataflow rules (dataflow.Rule, such as a trigger) whose
-// effect would happen once in each region. The numberer rejects a variable that becomes global or stops being global. The checks
-// detect variable.Global in a declaration, and in the package-level variables that the declaration refers to. Silos reject the
-// remaining cases, either at startup or at the time of the write.
+// effect would happen once in each region. The lockFileUpdater rejects a variable that becomes global or stops being global. The
+// checks detect variable.Global in a declaration, and in the package-level variables that the declaration refers to. Silos reject
+// the remaining cases, either at startup or at the time of the write.
 
 // isGlobal reports whether the expression e of package p is variable.Global, has it among its options, or refers to a variable
 // whose initializer does.
@@ -73,7 +73,7 @@ func initOf(program *load.Program, p *load.Package, v *types.Var) (*load.Package
 }
 
 // checkGlobalType rejects a global variable whose type cannot be global: a type with a bounded counter, or a handwritten lattice
-// without the method Effect (crdt.Operation), through which the ledger makes all changes of a global variable.
+// (CRDT type) without the method Effect (crdt.Operation), through which the ledger makes all changes of a global variable.
 func (c *checker) checkGlobalType(v *Variable) {
 	if hasBoundedCounter(v.Value(), map[*LatticeStruct]bool{}) {
 		c.report(v.Pos, "%s has a bounded counter, which cannot be global, since a region that is cut off could not borrow rights: "+
@@ -158,7 +158,7 @@ func (c *checker) writesGlobal(e ast.Expr) bool {
 }
 
 // lockGlobal records in the lock file whether a variable is global, and reports an error if that has changed.
-func (n *numberer) lockGlobal(v *Variable, s *lock.Section) {
+func (n *lockFileUpdater) lockGlobal(v *Variable, s *lock.Section) {
 	switch {
 	case len(s.Entries) == 0 || s.Global == v.Global:
 		s.Global = v.Global

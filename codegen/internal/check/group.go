@@ -11,8 +11,9 @@ import (
 )
 
 // This file handles //grain:group, which co-locates grains. Grains with the same value in one field of their keys, such as a
-// tenant, share a silo and a ledger. "Group" means such a set of grains here. The checker reads the directive. The numberer
-// locks it, because builds that group differently would look for a grain on different silos.
+// tenant, share a silo and a ledger. "Group" means such a set of grains here. The checker reads the directive. The lockFileUpdater
+// records it in the lock file and rejects a change, because builds that group differently would look for a grain on different
+// silos.
 
 // wholeKey is the argument of //grain:group for a key that is not a struct. The fields of a key are exported, so none has that
 // name.
@@ -50,7 +51,7 @@ func (c *checker) readGroup(t *types.TypeName, m *Impl) {
 
 // lockGrouping rejects a change of a kind's //grain:group. It must be called before Model.Number has added the kind's other
 // sections to the lock file: see wasPlaced.
-func (n *numberer) lockGrouping(i *Impl) {
+func (n *lockFileUpdater) lockGrouping(i *Impl) {
 	title := "group " + i.ClusterKind
 	locked := wire.Ungrouped
 	if n.f.Has(title) {

@@ -9,7 +9,7 @@ import (
 
 // This file checks //grain:indexed. An index is a dataflow source with one row for each grain, made of the marked fields of one
 // state. Package load finds the marked fields, and its substitute for the generated file declares the type of the rows.
-// checker.readImpl calls readIndexes, which adds each index to the model as a node.
+// checker.readImpl calls readIndexes, which adds each index to the model as a Node, like a dataflow operator.
 
 // Index is a dataflow source whose rows come from one state of an implementation, with one row for each grain.
 type Index struct {

@@ -11,7 +11,7 @@ import (
 
 // This file checks intermediate keys: keys that a dataflow operator computes, but that do not appear in the elements of any view.
 // These are the key of flow.Join, and the group of flow.CountTogether. They are compared by ==, so a pointer in such a key
-// compares by address. checker.readNode calls checkIntermediateKey for each node.
+// compares by address. checker.readNode calls checkIntermediateKey for each operator.
 
 // intermediateKeyArgs holds the positions of the arguments that compute such keys, by operator.
 var intermediateKeyArgs = map[string][]int{"Join": {2, 4}, "CountTogether": {2}}

@@ -12,14 +12,14 @@ import (
 )
 
 // This file assigns JSON names to fields, parameters and errors. Clients of the HTTP API depend on those names, so the lock file
-// keeps them, and a rename in Go does not change them. Model.Number calls these methods for each section, after its entries have
-// their numbers. A JSON object passes arguments by name, but arrays, gRPC and other builds pass them by position. So parameters
-// that change positions get a warning.
+// keeps them, and a rename in Go does not change them. Model.Number calls these methods for each section of the lock file, after
+// its entries have their numbers. A JSON object passes arguments by name, but arrays, gRPC and other builds pass them by position.
+// So parameters that change positions get a warning.
 //
-// An entry of the lock file holds the locked names (Entry.JSON). A field has no locked name as long as its JSON name is the
-// default, which transcode.DefaultName derives from the field's original Go name. A method also has Params, the latest Go names
-// of its parameters, if those differ from the JSON names. A field with the tag "-" (transcode.Hidden) is omitted from JSON, but
-// keeps its locked name. A declaration whose rename was rejected has no entry, and is skipped.
+// The names that an entry of the lock file records (Entry.JSON) are called locked. A field has no locked name as long as its JSON
+// name is the default, which transcode.DefaultName derives from the field's original Go name. A method also has Params, the latest
+// Go names of its parameters, if those differ from the JSON names. A field with the tag "-" (transcode.Hidden) is omitted from
+// JSON, but keeps its locked name. A declaration whose rename was rejected has no entry, and is skipped.
 
 // jsonTag returns the JSON name in a field's tag, or "" if there is none.
 func jsonTag(tag string) string {
@@ -27,7 +27,7 @@ func jsonTag(tag string) string {
 	return name
 }
 
-// jsonField is a field of a struct or of a lattice.
+// jsonField is a field of a struct or of a CRDT struct (//crdt:lattice).
 type jsonField struct {
 	pos  token.Pos
 	name string
@@ -36,7 +36,7 @@ type jsonField struct {
 
 // assignJSONNames assigns JSON names to the fields of a section, which must already be numbered. A tag takes precedence over the
 // locked name, and the locked name over the default. If two fields would have the same name, the older field gets it.
-func (n *numberer) assignJSONNames(s *lock.Section, fields []jsonField) {
+func (n *lockFileUpdater) assignJSONNames(s *lock.Section, fields []jsonField) {
 	fields = slices.DeleteFunc(fields, func(f jsonField) bool { return s.Entry(f.name) == nil })
 	slices.SortFunc(fields, func(a, b jsonField) int { return int(s.Entry(a.name).Number) - int(s.Entry(b.name).Number) })
 	var taken []string
@@ -54,7 +54,7 @@ func (n *numberer) assignJSONNames(s *lock.Section, fields []jsonField) {
 		}
 
 		name = uniqueName(name, taken)
-		if name != locked && n.servedJSON && !e.IsNew() {
+		if name != locked && n.hadJSONNames && !e.IsNew() {
 			n.warn(f.pos, "field %s of %s was %q in JSON and is now %q, so clients that read the old name will miss it: keep the name, unless there are none",
 				f.name, s.Title, locked, name)
 		}
@@ -72,7 +72,7 @@ func (n *numberer) assignJSONNames(s *lock.Section, fields []jsonField) {
 
 // assignJSONParams assigns JSON names to the parameters of the methods of a section. A parameter keeps its original name, even if
 // it changes position.
-func (n *numberer) assignJSONParams(s *lock.Section, methods []*Method) {
+func (n *lockFileUpdater) assignJSONParams(s *lock.Section, methods []*Method) {
 	for _, m := range methods {
 		e := s.Entry(m.Name)
 		if e == nil {
@@ -149,9 +149,9 @@ func paramJSONNames(locked, names []string, positions []int) (jsonNames []string
 	return jsonNames
 }
 
-// checkPositions warns of parameters that have changed positions. It also warns if two parameters with the same shape have new
-// names, which may hide a swap.
-func (n *numberer) checkPositions(s *lock.Section, m *Method, positions []int) {
+// checkPositions warns of parameters that have changed positions. It also warns if two parameters with the same encoding
+// (Types.Shape) have new names, which may hide a swap.
+func (n *lockFileUpdater) checkPositions(s *lock.Section, m *Method, positions []int) {
 	if anyMoved(positions) {
 		if len(s.Entry(m.Name).Arguments) == 0 { // For a stored call it is an error.
 			n.warn(m.Pos, "parameters of method %s of %s have changed places, so calls from another build, "+
@@ -189,7 +189,7 @@ func uniqueName(name string, taken []string) string {
 
 // assignJSONErrors derives the JSON name of each error from its package and its original name. A struct and the pointer to it
 // share a name.
-func (n *numberer) assignJSONErrors(s *lock.Section) {
+func (n *lockFileUpdater) assignJSONErrors(s *lock.Section) {
 	var taken []string
 	names := map[token.Pos]string{}
 	for _, d := range slices.SortedFunc(slices.Values(n.m.Errors), func(a, b *ErrorDef) int { return int(a.Number) - int(b.Number) }) {

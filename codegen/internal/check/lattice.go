@@ -18,7 +18,7 @@ import (
 
 const crdtPath = load.Module + "/crdt"
 
-// Lattice describes how to create the codec of a lattice, or of a dot store in a map.
+// Lattice describes how to create the codec of a lattice, or of a dot store, which is what an ORMap holds under each key.
 type Lattice struct {
 	Go types.Type
 	// Maker is the function of package crdt that creates the codec. It is "" for a lattice that needs only a decoder.

@@ -6,9 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file rejects invalid uses of variable.MergeFields, the option with which a map of structs merges its values field by
-// field. The packages that generate code treat such a map as a Map. But it has a class of its own, mergingMap, in the lock file
-// and in the schema table, so that builds without the option reject its data.
+// This file rejects invalid uses of variable.MergeFields, the option with which a map of structs merges its values field by field.
+// The packages that generate code treat such a map as a Map. But it has a CRDT type name of its own, mergingMap, in the lock file
+// and in the generated schema, so that builds without the option reject its data.
 
 const mergingMap = "MergingMap"
 
@@ -24,7 +24,7 @@ func checkMergingType(c *checker, v *Variable) {
 
 // changesMergeFields reports whether a map has gained or lost variable.MergeFields since the lock file was written. If so, it also
 // adds an error.
-func (n *numberer) changesMergeFields(v *Variable, s *lock.Section) bool {
+func (n *lockFileUpdater) changesMergeFields(v *Variable, s *lock.Section) bool {
 	locked := s.Entry("value")
 	if locked == nil || v.Class() != "Map" {
 		return false

@@ -13,9 +13,10 @@ import (
 // This file handles //grain:migrate. Check reads the functions (readMigrations). A migration function names no state or variable,
 // so Model.Number works out where it applies (migrate). The result is a History, from which package emit generates the codec.
 //
-// In the lock file, the entry of a stored value has the shape of its current version. A section "versions of TITLE NUMBER" has
-// the shapes of the earlier ones, numbered from 1. Stored values name their version by that number, so all builds must number
-// them identically. migrate does this:
+// A shape is the text by which the lock file describes the encoding of a type, such as "map[string]Order". "Locked" means recorded
+// in that file. The entry of a stored value has the shape of its current version. A section "versions of TITLE NUMBER" has the
+// shapes of the earlier ones, numbered from 1. Stored values name their version by that number, so all builds must number them
+// identically. migrate does this:
 //
 //  1. If the declared shape differs from the locked one, it looks for a chain of functions from the locked shape to the current
 //     type. The argument of each function becomes one more earlier version, and the entry gets the new shape.
@@ -119,7 +120,7 @@ type versionedValue struct {
 	// computes, which may change.
 	shapePrefix, shapeSuffix string
 	dropName                 string // its name in "//grain:dropped version N of NAME"
-	bitsBefore               int    // the number of integers in the shape before the type, which are those of a map's key
+	prefixIntegers           int    // the number of integers in shapePrefix, which are those of a map's key
 	neverRewritten           bool   // old values are never rewritten, so no version can be dropped
 }
 
@@ -128,8 +129,9 @@ func (v *versionedValue) shape(ts *Types, t *Type) string {
 }
 
 // migrate finds the migrations of spec, an entry of s, and fills in its History. If they explain a changed shape, it updates the
-// entry, so that lock.Section.Take accepts the new shape. Earlier shapes are in a section of their own, numbered by version.
-func (n *numberer) migrate(s *lock.Section, spec entrySpec) {
+// entry, so that lock.Section.Take, which returns an entry's number and fails if its shape has changed, accepts the new shape.
+// Earlier shapes are in a section of their own, numbered by version.
+func (n *lockFileUpdater) migrate(s *lock.Section, spec entrySpec) {
 	v := spec.versioned
 	e := s.Entry(spec.name)
 	*v.history = History{Oldest: 1}
@@ -163,11 +165,11 @@ func (n *numberer) migrate(s *lock.Section, spec entrySpec) {
 		// The first step begins at the version that e has locked. That version inherits the integer widths that e has locked, so
 		// that assignNumber below notices a narrower integer in it. Integers before the type, such as a map's key, are not
 		// migrated, and stay in e.
-		versionEntry.SetBits(bitsOf(step.From))
+		versionEntry.SetBits(integerWidths(step.From))
 		if k == 0 {
-			locked := e.Widths(v.bitsBefore + len(bitsOf(step.From)))
-			versionEntry.SetBits(locked[v.bitsBefore:])
-			e.SetBits(slices.Concat(locked[:v.bitsBefore], spec.bits[v.bitsBefore:]))
+			locked := e.Widths(v.prefixIntegers + len(integerWidths(step.From)))
+			versionEntry.SetBits(locked[v.prefixIntegers:])
+			e.SetBits(slices.Concat(locked[:v.prefixIntegers], spec.bits[v.prefixIntegers:]))
 			e.Shape = spec.shape
 			oldest = step.From
 		}
@@ -202,7 +204,7 @@ func (n *numberer) migrate(s *lock.Section, spec entrySpec) {
 			pos:   step.Func.Pos(),
 			name:  fmt.Sprint("version", version),
 			shape: n.m.Types.Shape(step.From),
-			bits:  bitsOf(step.From),
+			bits:  integerWidths(step.From),
 		})
 	}
 
@@ -221,7 +223,7 @@ func (n *numberer) migrate(s *lock.Section, spec entrySpec) {
 
 // findMigration returns the migration whose result has the type to, and whose argument type satisfies matches. It returns nil if
 // there is none, and reports an error if there are several.
-func (n *numberer) findMigration(to *Type, matches func(*Type) bool) (found *Migration) {
+func (n *lockFileUpdater) findMigration(to *Type, matches func(*Type) bool) (found *Migration) {
 	for _, m := range n.m.Migrations {
 		if m.To != to || !matches(m.From) || n.m.keepsShape(m) {
 			continue
@@ -242,7 +244,7 @@ func (n *numberer) findMigration(to *Type, matches func(*Type) bool) (found *Mig
 
 // findMigrationChain returns a chain of migrations that begins at a type that satisfies matches, and ends at the type to. It
 // returns nil if there is none, or if to itself matches. seen prevents endless recursion in cycles.
-func (n *numberer) findMigrationChain(to *Type, matches func(*Type) bool, seen []*Type) []*Migration {
+func (n *lockFileUpdater) findMigrationChain(to *Type, matches func(*Type) bool, seen []*Type) []*Migration {
 	if matches(to) || slices.Contains(seen, to) {
 		return nil
 	}
@@ -268,7 +270,7 @@ func (m *Model) keepsShape(migration *Migration) bool {
 }
 
 // reportUnusedMigrations reports the migrations that would never run.
-func (n *numberer) reportUnusedMigrations() {
+func (n *lockFileUpdater) reportUnusedMigrations() {
 	for _, m := range n.m.Migrations {
 		from := n.m.Types.typeString(m.From.Go)
 		to := n.m.Types.typeString(m.To.Go)

@@ -60,7 +60,7 @@ func (m *Model) Lists() bool {
 		len(m.FileStores) > 0
 }
 
-// Described reports whether the package has the generated function GrainSchema, which returns its schema table.
+// Described reports whether the package has the generated function GrainSchema, which describes what the package stores and sends.
 func (m *Model) Described() bool { return m.Lists() || len(m.Interfaces) > 0 || len(m.Observers) > 0 }
 
 // Interface is a grain interface.
@@ -77,7 +77,8 @@ type Interface struct {
 	Version   uint32
 	// GRPC reports whether the errors of its methods keep their gRPC status.
 	GRPC bool
-	// Fingerprint and Lineage are set by Model.Number.
+	// Fingerprint is a hash of the interface, and Lineage is the first fingerprint that it had. Builds with the same lineage can
+	// call each other. Model.Number sets both.
 	Fingerprint, Lineage uint64
 }
 
@@ -125,15 +126,15 @@ type Impl struct {
 	States         []*State
 	Receives       []*Receiver
 	IdleAfter      time.Duration
-	Workers        int    // the number in //grain:worker, or AsManyAsCPUs; 0 if it is not a worker
-	Label          string // the label that a silo needs to host the grains; "" for none
-	PreferLocal    bool
-	LeastLoadedOf  int
-	WithLedger     bool
-	Pipelined      []string // see wire.KindOptions
-	OneTransaction []string // see wire.KindOptions
-	NoReplies      []string // see wire.KindOptions
-	MultiStep      []string // see wire.KindOptions
+	Workers        int      // the number in //grain:worker, or AsManyAsCPUs; 0 if it is not a worker
+	Label          string   // the label that a silo needs to host the grains; "" for none
+	PreferLocal    bool     // set by //grain:place local
+	LeastLoadedOf  int      // how many silos //grain:place least-loaded compares; 0 without it
+	WithLedger     bool     // set by //grain:place ledger
+	Pipelined      []string // the methods with //grain:pipelined; see wire.KindOptions
+	OneTransaction []string // the other methods that could have that directive; see wire.KindOptions
+	NoReplies      []string // the methods whose replies the ledger does not keep for txn.Retry; see wire.KindOptions
+	MultiStep      []string // the idempotent methods that use the cluster again after a commit; see wire.KindOptions
 	Group          wire.Grouping
 }
 
@@ -170,7 +171,7 @@ type Variable struct {
 	Func         string     // the function of package variable that creates its wire.Kind, such as "SetKind"
 	// Codecs are the types whose codecs Func takes: of elements, keys or values.
 	Codecs []*Type
-	// Lattices are the lattices whose codecs Func takes after those of Codecs.
+	// Lattices are the CRDT types whose codecs Func takes after those of Codecs.
 	Lattices []*Lattice
 	History  History // the migrations of the type that Values returns
 	Global   bool
@@ -178,7 +179,8 @@ type Variable struct {
 	MergesFields bool
 }
 
-// Values returns the type of the values of a map, a register or a list, which is the last of Codecs. It is nil for other classes.
+// Values returns the type of the values of a map, a register or a list, which is the last of Codecs. It is nil for other CRDT
+// types.
 func (v *Variable) Values() *Type {
 	if !slices.Contains([]string{"Map", "Register", "MVRegister", "List", "MovableList"}, v.Class()) {
 		return nil
@@ -186,7 +188,7 @@ func (v *Variable) Values() *Type {
 	return v.Codecs[len(v.Codecs)-1]
 }
 
-// Node is a package-level flow.Node.
+// Node is a package-level flow.Node: an operator of a dataflow graph, with its view.
 type Node struct {
 	Name         string
 	DeclaredName string

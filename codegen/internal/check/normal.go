@@ -14,9 +14,9 @@ import (
 )
 
 // This file writes Go code in a normal form: text that stays the same when the code is only renamed, moved or reformatted. Only
-// hashes of that text are used. checker.codeHash computes a hash for each variable and node, so that different builds can tell
-// whether they compute the same result. checker.fingerprintFolds computes one for each journal. A caller writes the roots with
-// writeType, writeObject and writeNode. finish then adds all functions and package-level variables of the module that are
+// hashes of that text are used. checker.codeHash computes a hash for each variable and dataflow operator, so that different builds
+// can tell whether they compute the same result. checker.fingerprintFolds computes one for each journal. A caller writes the roots
+// with writeType, writeObject and writeNode. finish then adds all functions and package-level variables of the module that are
 // reachable from the roots.
 
 // normalizer writes code in a form without the names that the module has chosen. Functions, types and variables are numbered in
@@ -143,7 +143,7 @@ var formerNames = strings.NewReplacer(
 func (n *normalizer) writeObject(o types.Object) {
 	if f, ok := o.(*types.Func); ok {
 		if recv := f.Signature().Recv(); recv != nil && types.IsInterface(recv.Type()) {
-			n.dispatched[f.Name()] = true
+			n.interfaceMethodNames[f.Name()] = true
 			n.put("method %s", f.Name())
 			return
 		}

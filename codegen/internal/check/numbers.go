@@ -16,11 +16,15 @@ import (
 // and passes them to assignNumbers. That method keeps the number of a known name, assigns a new number to a new name, and reports
 // a changed shape or a narrower integer. At the end, Number reports what is in the lock file but no longer in the source
 // (dropped.go).
+//
+// To lock something is to record it in the lock file, so that an incompatible change is rejected later. A shape is the text by
+// which the lock file describes the encoding of a type, such as "map[string]Order". A retired entry was removed from the source,
+// and only reserves its number. A stored call is a call of a durable or reminder method.
 
 // Number assigns all numbers from the lock file f, which it brings up to date in memory. previous is the code that was generated
 // last, or "". If there are problems other than warnings, use neither the numbers nor f.
 func (m *Model) Number(f *lock.File, previous string) []load.Problem {
-	n := numberer{m: m, f: f, servedJSON: strings.Contains(previous, "func "+load.SchemaFunc+"(")}
+	n := lockFileUpdater{m: m, f: f, hadJSONNames: strings.Contains(previous, "func "+load.SchemaFunc+"(")}
 
 	// The order matters. lockGrouping and lockPlacement must see which sections the file had, before other sections are created.
 	// Renames come before any lookup by name. Methods come before types, because the types of a stored call count as stored.
@@ -89,8 +93,8 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 	return n.problems
 }
 
-// numberer is the state of Model.Number.
-type numberer struct {
+// lockFileUpdater is the state of Model.Number.
+type lockFileUpdater struct {
 	m        *Model
 	f        *lock.File
 	problems []load.Problem
@@ -105,8 +109,8 @@ type numberer struct {
 	renamedTypes map[string]string
 	// lostKinds are the kinds whose loss has been reported.
 	lostKinds []string
-	// servedJSON is true if the previously generated code had JSON names, so that clients may depend on them.
-	servedJSON bool
+	// hadJSONNames is true if the previously generated code had JSON names, so that clients may depend on them.
+	hadJSONNames bool
 }
 
 // entrySpec describes one declaration that gets an entry in a section of the lock file, with the advice for error messages about
@@ -139,16 +143,16 @@ func addAnotherFix(noun, name string) string {
 }
 
 // reportBreaksData reports a change that is incompatible with stored data.
-func (n *numberer) reportBreaksData(pos token.Pos, format string, args ...any) {
+func (n *lockFileUpdater) reportBreaksData(pos token.Pos, format string, args ...any) {
 	n.addError(load.BreaksData, pos, format, args...)
 }
 
 // reportInvalid reports an error in a directive, a migration or the lock file.
-func (n *numberer) reportInvalid(pos token.Pos, format string, args ...any) {
+func (n *lockFileUpdater) reportInvalid(pos token.Pos, format string, args ...any) {
 	n.addError(load.BreaksNothing, pos, format, args...)
 }
 
-func (n *numberer) addError(breaks load.Breaks, pos token.Pos, format string, args ...any) {
+func (n *lockFileUpdater) addError(breaks load.Breaks, pos token.Pos, format string, args ...any) {
 	n.problems = append(n.problems, load.Problem{Pos: n.m.position(pos), Text: fmt.Sprintf(format, args...), Breaks: breaks})
 }
 
@@ -160,11 +164,11 @@ func breakageOf(isStored bool) load.Breaks {
 	return load.BreaksBuilds
 }
 
-func (n *numberer) warn(pos token.Pos, format string, args ...any) {
+func (n *lockFileUpdater) warn(pos token.Pos, format string, args ...any) {
 	n.problems = append(n.problems, load.Problem{Pos: n.m.position(pos), Text: fmt.Sprintf(format, args...), Warning: true})
 }
 
-func (n *numberer) failed() bool {
+func (n *lockFileUpdater) failed() bool {
 	return slices.ContainsFunc(n.problems, func(p load.Problem) bool { return !p.Warning })
 }
 
@@ -177,7 +181,7 @@ func (m *Model) position(pos token.Pos) token.Position {
 }
 
 // numberInterface locks the kind and the key of an interface, and numbers its methods.
-func (n *numberer) numberInterface(i *Interface) {
+func (n *lockFileUpdater) numberInterface(i *Interface) {
 	s := n.f.Section("interface " + i.Name)
 	n.lockKind(s, i)
 	key := keyShape(i.Key)
@@ -214,7 +218,7 @@ func (n *numberer) numberInterface(i *Interface) {
 }
 
 // lockArguments locks the order of the arguments of a stored call, by their names.
-func (n *numberer) lockArguments(i *Interface, m *Method, e *lock.Entry) {
+func (n *lockFileUpdater) lockArguments(i *Interface, m *Method, e *lock.Entry) {
 	// A method that is no longer durable keeps its locked arguments.
 	if len(m.Params) < 2 || !m.Durable && len(e.Arguments) == 0 {
 		return
@@ -248,15 +252,15 @@ func reordered(before, after []string) bool {
 }
 
 // numberNamedType numbers the fields of a struct. For any other named recursive type, it locks the definition.
-func (n *numberer) numberNamedType(t *Type) {
+func (n *lockFileUpdater) numberNamedType(t *Type) {
 	title := n.m.Types.Title(t)
 	transient := !n.stored[t] && !n.sent[t]
-	if t.Class != Struct && t.isNamedInLock() {
+	if t.Class != Struct && t.hasOwnLockSection() {
 		definition := entrySpec{
 			pos:        t.Pos,
 			name:       "definition",
 			shape:      n.m.Types.expandedShape(t),
-			bits:       bitsOf(t.Key, t.Elem),
+			bits:       integerWidths(t.Key, t.Elem),
 			fix:        addAnotherFix("type", title),
 			otherFixes: n.otherFixes(t),
 			transient:  transient,
@@ -275,7 +279,7 @@ func (n *numberer) numberNamedType(t *Type) {
 	for _, f := range t.Fields {
 		fields = append(fields, jsonField{f.Pos, f.Name, &f.JSON})
 		specs = append(specs, entrySpec{
-			pos: f.Pos, name: f.Name, formerName: f.Was, shape: n.m.Types.Shape(f.Type), bits: bitsOf(f.Type), number: &f.Number, transient: transient,
+			pos: f.Pos, name: f.Name, formerName: f.Was, shape: n.m.Types.Shape(f.Type), bits: integerWidths(f.Type), number: &f.Number, transient: transient,
 			fix: addAnotherFix("field", f.Name), otherFixes: n.otherFixes(t), onlySent: !n.stored[t],
 		})
 	}
@@ -290,7 +294,7 @@ func (n *numberer) numberNamedType(t *Type) {
 
 // otherFixes returns advice on how a stored value that contains t can change its type: by a migration, or by a dataflow.Move to
 // another variable.
-func (n *numberer) otherFixes(t *Type) (otherFixes string) {
+func (n *lockFileUpdater) otherFixes(t *Type) (otherFixes string) {
 	if n.migrated[t] {
 		otherFixes += orMigrateEnclosing
 	}
@@ -301,7 +305,7 @@ func (n *numberer) otherFixes(t *Type) (otherFixes string) {
 	return otherFixes
 }
 
-func (n *numberer) numberErrors() {
+func (n *lockFileUpdater) numberErrors() {
 	if len(n.m.Errors) == 0 && !n.f.Has("errors") {
 		return
 	}
@@ -329,9 +333,9 @@ func (n *numberer) numberErrors() {
 	n.assignJSONErrors(s)
 }
 
-// numberLattice numbers the fields of a struct of lattices. No field may be removed, because replicas reject states with unknown
-// fields rather than lose their contents.
-func (n *numberer) numberLattice(l *LatticeStruct) {
+// numberLattice numbers the fields of a CRDT struct (//crdt:lattice). No field may be removed, because replicas reject states with
+// unknown fields rather than lose their contents.
+func (n *lockFileUpdater) numberLattice(l *LatticeStruct) {
 	s := n.f.Section("lattice " + l.Name)
 	s.First = 2 // the number 1 is taken by the version in the encoding of a lattice
 	var specs []entrySpec
@@ -340,7 +344,7 @@ func (n *numberer) numberLattice(l *LatticeStruct) {
 		fields = append(fields, jsonField{field.Var.Pos(), field.Name, &field.JSON})
 		specs = append(specs, entrySpec{
 			pos: field.Var.Pos(), name: field.Name, formerName: field.Was,
-			shape: n.m.Types.LatticeShape(field.Lattice, nil), bits: bitsOf(field.Lattice.types()...),
+			shape: n.m.Types.LatticeShape(field.Lattice, nil), bits: integerWidths(field.Lattice.types()...),
 			ordered: field.Lattice.ordered(),
 			fix:     addAnotherFix("field", field.Name), otherFixes: orMove, number: &field.Number,
 			misrenamedShape: n.m.Types.LatticeShape(field.Lattice, n.renamedTypes),
@@ -365,7 +369,7 @@ func (n *numberer) numberLattice(l *LatticeStruct) {
 // assignNumbers applies the renames of specs, the declarations of the section s, and assigns each its number. prefix precedes
 // their names in error messages. It returns false, and numbers nothing, if renames conflict so that names cannot be matched with
 // entries.
-func (n *numberer) assignNumbers(s *lock.Section, prefix string, specs []entrySpec) bool {
+func (n *lockFileUpdater) assignNumbers(s *lock.Section, prefix string, specs []entrySpec) bool {
 	var renames []lock.Rename
 	for _, spec := range specs {
 		renames = append(renames, lock.Rename{Name: spec.name, Was: spec.formerName})
@@ -397,7 +401,7 @@ func (n *numberer) assignNumbers(s *lock.Section, prefix string, specs []entrySp
 
 // assignNumber assigns the number of one declaration. It reports a changed shape or width, unless a migration covers the change
 // or the value is transient.
-func (n *numberer) assignNumber(s *lock.Section, prefix string, spec entrySpec) {
+func (n *lockFileUpdater) assignNumber(s *lock.Section, prefix string, spec entrySpec) {
 	const unlessUnused = "(or, if nothing ever was, delete its line in " + lock.Name + ")"
 	if spec.versioned != nil {
 		n.migrate(s, spec)
@@ -410,7 +414,7 @@ func (n *numberer) assignNumber(s *lock.Section, prefix string, spec entrySpec) 
 		// gRPC finds a method by its name, so a new number would not stop callers with the old signature from reaching it. A
 		// package with a .proto file therefore cannot accept the change.
 		spec.onlySent = true
-		if !n.m.HasProto && !n.changeSignature(prefix, spec, locked) {
+		if !n.m.HasProto && !n.checkSignatureChange(prefix, spec, locked) {
 			_, _ = s.Take(spec.name, spec.shape) // so that it does not count as removed
 			return
 		}
@@ -427,6 +431,8 @@ func (n *numberer) assignNumber(s *lock.Section, prefix string, spec entrySpec) 
 		locked.Shape = spec.shape
 	}
 
+	// Take marks the entry as still declared and returns its number, which is new for a new name. It fails if the shape has
+	// changed.
 	number, err := s.Take(spec.name, spec.shape)
 	if spec.number != nil {
 		*spec.number = number
@@ -440,7 +446,7 @@ func (n *numberer) assignNumber(s *lock.Section, prefix string, spec entrySpec) 
 	}
 
 	if n.f.Format < lock.Format { // such a file has neither widths nor earlier names
-		e.Remember(spec.formerName)
+		e.Remember(spec.formerName) // adds it to the entry's earlier names
 	} else if oldBits, newBits, narrows := e.Narrowed(spec.bits); locked == e && narrows {
 		n.addError(breakageOf(!spec.onlySent), spec.pos, "%s%s had an integer of %d bits, which now has %d, "+
 			"so a larger value that was sent or stored before could not be read: keep the width%s %s",

@@ -85,7 +85,7 @@ func (c *checker) readObserverMethod(o *Interface, f *types.Func) *Method {
 }
 
 // numberObserver numbers the methods of an observer interface.
-func (n *numberer) numberObserver(o *Interface) {
+func (n *lockFileUpdater) numberObserver(o *Interface) {
 	s := n.f.Section("observer " + o.Name)
 	n.assignNumbers(s, "method "+o.Name+".", n.methodSpecs(o))
 	n.assignJSONParams(s, o.Methods)

@@ -6,7 +6,7 @@ import (
 )
 
 // This file checks //grain:ordered. The caller of such a method does not wait for it, and each call runs to its end before the
-// next begins. The method gets the trait OneWay, and has Method.Ordered set.
+// next begins. The method has both Method.OneWay and Method.Ordered set.
 
 func isOrdered(c *checker, method *types.Func) bool {
 	return c.directives.has(method.Pos(), "//grain:", "ordered")

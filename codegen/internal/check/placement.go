@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file handles //grain:place, which specifies on which silos the grains of an implementation are activated. Usually a hash
-// of a grain's key determines its slot. With "local" and "least-loaded", the first call to the grain chooses the slot instead.
-// The checker reads the directive. The numberer locks which of these two strategies a kind uses.
+// This file handles //grain:place, which specifies on which silos the grains of an implementation are activated. Usually a hash of
+// a grain's key determines its slot. With "local" and "least-loaded", the first call to the grain chooses the slot instead. The
+// checker reads the directive. The lockFileUpdater records in the lock file which of these two strategies a kind uses.
 
 // maxLabelBytes is the maximum length of the label in //grain:place. It is limited because silos advertise the labels that they
 // lack to each other.
@@ -66,11 +66,11 @@ func (c *checker) readLabel(directive *directive, label string, m *Impl) {
 // lockPlacement rejects a change between slots that a hash determines and slots that the first call chooses. Silos of the two
 // builds would each activate the same grain. It must be called before Model.Number has added the kind's other sections to the
 // lock file: see wasPlaced.
-func (n *numberer) lockPlacement(i *Impl) {
+func (n *lockFileUpdater) lockPlacement(i *Impl) {
 	title := "place " + i.ClusterKind
 
-	// Only a kind whose first call chooses the slot has the section. The other arguments of //grain:place, label=… and ledger,
-	// are not locked.
+	// Only a kind whose first call chooses the slot has the section. The other arguments of //grain:place, label=… and ledger, are
+	// not recorded.
 	isChosen, wasChosen := i.PreferLocal || i.LeastLoadedOf > 0, n.f.Has(title)
 	if (wasChosen || n.wasPlaced(i)) && isChosen != wasChosen {
 		descriptions := map[bool]string{false: "by a hash", true: "by their first call"}
@@ -87,6 +87,6 @@ func (n *numberer) lockPlacement(i *Impl) {
 
 // wasPlaced reports whether the lock file has the states or the interface of the grains, so that an earlier build has placed
 // them.
-func (n *numberer) wasPlaced(i *Impl) bool {
+func (n *lockFileUpdater) wasPlaced(i *Impl) bool {
 	return n.f.Has("state "+i.ClusterKind) || i.Local != nil && n.f.Has("interface "+i.Local.Name)
 }

@@ -9,9 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file handles the rooms of package presence, in which clients show each other a value, such as a cursor. The checker
-// reads a declaration, and the numberer locks its key and value. The schemaBuilder adds the room to the schema table as a grain
-// interface. Its methods and messages are copied by hand from grains/presence/kind.go, and must stay equal to those.
+// This file handles the rooms of package presence, in which clients show each other a value, such as a cursor. The checker reads a
+// declaration, and the lockFileUpdater records its key and value types in the lock file. The schemaBuilder adds the room to the
+// generated schema as a grain interface. Its methods and messages are copied by hand from grains/presence/kind.go, and must stay
+// equal to those.
 
 const presencePath = load.Module + "/grains/presence"
 
@@ -51,9 +52,9 @@ func (c *checker) readRoom(v *types.Var, call *ast.CallExpr) string {
 	return name
 }
 
-// lockRooms locks the key type and the value type of each room, because clients of two builds may meet in a room. Nothing is
-// stored, so a room may be removed freely.
-func (n *numberer) lockRooms() {
+// lockRooms records the key type and the value type of each room in the lock file, and rejects changes to them, because clients of
+// two builds may meet in a room. Nothing is stored, so a room may be removed freely.
+func (n *lockFileUpdater) lockRooms() {
 	for _, r := range n.m.Rooms {
 		s := n.f.Section("room " + r.DeclaredName)
 		fix := addAnotherFix("room", r.DeclaredName)

@@ -14,9 +14,10 @@ import (
 
 // This file handles the protobuf messages that a package sends or stores.
 //
-// A shape names a message by its Go type, but the message is the same as long as its protobuf name is. So the lock file has a
-// section with the protobuf name of each such Go type. If another Go type now has a recorded name, the generated package has
-// moved, and the shapes are rewritten. The name of the Go type alone would not be enough: pay/v1.Money and pay/v2.Money differ.
+// A shape is the text by which the lock file describes the encoding of a type. It names a message by its Go type, but the message
+// is the same as long as its protobuf name is. So the lock file has a section with the protobuf name of each such Go type. If
+// another Go type now has a recorded name, the generated package has moved, and the shapes are rewritten. The name of the Go type
+// alone would not be enough: pay/v1.Money and pay/v2.Money differ.
 
 // messagesTitle is the title of that section. The name of an entry is a Go type, and its shape is the protobuf name.
 const messagesTitle = "protobuf messages"
@@ -60,7 +61,7 @@ func (m *Model) messageNames() map[string]string {
 }
 
 // moveMessages rewrites the shapes of the messages whose Go type differs from the one in the lock file.
-func (n *numberer) moveMessages() {
+func (n *lockFileUpdater) moveMessages() {
 	s := n.f.Peek(messagesTitle)
 	if s == nil {
 		return
@@ -97,7 +98,8 @@ func (m *Model) RecordMessages(f *lock.File) {
 		return
 	}
 
-	// A message that is no longer used keeps its entry, because sections with //grain:dropped may refer to it.
+	// A message that is no longer used keeps its entry, because sections with //grain:dropped may refer to it. Take marks an entry
+	// as still declared, and creates it if it is new.
 	s := f.Section(messagesTitle)
 	for _, e := range s.Entries {
 		if e.Retired {
@@ -117,7 +119,7 @@ var messageInShape = regexp.MustCompile(`proto:([^\s,\])]+)`)
 
 // guessMoves adds to likelyRenames the messages of a changed shape that may have moved before the lock file recorded their
 // protobuf names.
-func (n *numberer) guessMoves(changed *lock.Changed) {
+func (n *lockFileUpdater) guessMoves(changed *lock.Changed) {
 	locked := messageInShape.FindAllStringSubmatch(changed.Locked, -1)
 	declared := messageInShape.FindAllStringSubmatch(changed.Declared, -1)
 	if len(locked) != len(declared) {

@@ -13,7 +13,8 @@ import (
 
 // This file handles //grain:was above types. Model.Number calls renameSections before it assigns any number. That renames the
 // sections of the lock file, and the same names inside all locked shapes. Otherwise each field of a renamed type would seem to
-// have changed its shape. Fields and methods are renamed later, by assignNumbers.
+// have changed its shape. Fields and methods are renamed later, by assignNumbers. A shape is the text by which the lock file
+// describes the encoding of a type, such as "map[string]Order". A locked shape is one that the file has recorded.
 //
 // The directive may stay in the source after the lock file has the new name. lock.File.RenameSections returns the renames that
 // had not been applied yet, and an error or nil for each declaration. *lock.Unknown means that the file has neither name. A title
@@ -22,9 +23,9 @@ import (
 // The rest of the file produces advice. guessRenames finds types that seem to be renamed without the directive, so that the error
 // about a changed shape can suggest it.
 
-// renameSections renames the sections of the structs, interfaces, observers and lattices that have a //grain:was. It also
-// replaces their old names in all shapes.
-func (n *numberer) renameSections() {
+// renameSections renames the sections of the structs, interfaces, observers and lattices (CRDT types) that have a //grain:was. It
+// also replaces their old names in all shapes.
+func (n *lockFileUpdater) renameSections() {
 	var renames []lock.Rename
 	var positions []token.Pos
 	renamedTypes := map[string]string{}
@@ -102,7 +103,7 @@ func (n *numberer) renameSections() {
 
 // formerInterfaceName returns the old name of an interface. Stored calls are identified by kind and number, so a new interface
 // that has the kind of a removed one takes over its numbers.
-func (n *numberer) formerInterfaceName(i *Interface) string {
+func (n *lockFileUpdater) formerInterfaceName(i *Interface) string {
 	if i.Was != "" || n.f.Has("interface "+i.Name) {
 		return i.Was
 	}
@@ -119,7 +120,7 @@ func (n *numberer) formerInterfaceName(i *Interface) string {
 }
 
 // reportRenameError reports an error of package lock about the //grain:was of name. It does nothing if err is nil.
-func (n *numberer) reportRenameError(pos token.Pos, prefix, name string, err error) {
+func (n *lockFileUpdater) reportRenameError(pos token.Pos, prefix, name string, err error) {
 	// A section title begins with a word such as "struct", which the messages omit.
 	stripPrefix := func(title string) string { return title[strings.LastIndexByte(title, ' ')+1:] }
 	var unknownErr *lock.Unknown
@@ -157,7 +158,7 @@ func (n *numberer) reportRenameError(pos token.Pos, prefix, name string, err err
 
 // guessRenames returns a map from old names to new names. A struct or an interface that the lock file lacks counts as renamed if
 // the file has exactly one with the same entries that is no longer declared.
-func (n *numberer) guessRenames() map[string]string {
+func (n *lockFileUpdater) guessRenames() map[string]string {
 	likelyRenames := map[string]string{}
 	find := func(prefix string, declared map[string][]string) {
 		for name, lines := range declared {
@@ -172,6 +173,7 @@ func (n *numberer) guessRenames() map[string]string {
 					continue
 				}
 
+				// Live returns the name and the shape of each entry that has not been removed.
 				lockedLines := n.f.Live(title)
 				for k, line := range lockedLines {
 					lockedLines[k] = lock.RenameWords(line, map[string]string{old: name})
@@ -240,7 +242,7 @@ func oldTitle(title, formerName string) string {
 
 // changeAdvice returns the advice for a shape that has changed. If likelyRenames explain the whole change, it first advises
 // declaring those renames, and then appends fix.
-func (n *numberer) changeAdvice(changed *lock.Changed, fix string) string {
+func (n *lockFileUpdater) changeAdvice(changed *lock.Changed, fix string) string {
 	n.guessMoves(changed)
 	if lock.RenameWords(changed.Locked, n.likelyRenames) != changed.Declared {
 		return fix

@@ -13,7 +13,7 @@ import (
 
 // This file reads the declarations of sagas and of their signals; checker.readVariables calls readSaga for each. Unfinished runs
 // find their steps by name, so the steps of a version must not change. The checker reads their names from the source as far as it
-// can, and numberer.lockSagas (stored.go) locks them.
+// can, and lockFileUpdater.lockSagas (stored.go) records them in the lock file.
 
 // Saga is a package-level txn.SagaOf.
 type Saga struct {
@@ -37,7 +37,7 @@ type SagaVersion struct {
 	OnlyCompared bool
 }
 
-// Signal is a package-level txn.SignalOf.
+// Signal is a package-level txn.SignalOf: a value that is sent to a run, and that an Await step waits for.
 type Signal struct {
 	Name         string // the name of the Go variable
 	DeclaredName string
@@ -154,7 +154,7 @@ func (sr sagaReader) readVersion(s *Saga, number uint64, call *ast.CallExpr) {
 			labels = append(labels, sr.loopLabel(loop))
 		}
 
-		extended = extended || step.extends
+		extended = extended || step.extendsVariable
 		loopsOrChildren = loopsOrChildren || loop != nil || step.kind == "Children"
 	}
 
@@ -169,10 +169,10 @@ func (sr sagaReader) readVersion(s *Saga, number uint64, call *ast.CallExpr) {
 
 // sagaStep is the declaration of a step, as far as it can be read.
 type sagaStep struct {
-	kind    string                   // "Step", "Call", "Await" or "Children"; "" if the step is created in another way
-	first   *ast.CallExpr            // the call of that function
-	options map[string]*ast.CallExpr // the last call of each method, by its name
-	extends bool                     // it adds options to a step in a package-level variable
+	kind            string                   // "Step", "Call", "Await" or "Children"; "" if the step is created in another way
+	first           *ast.CallExpr            // the call of that function
+	options         map[string]*ast.CallExpr // the last call of each method, by its name
+	extendsVariable bool                     // it adds options to a step in a package-level variable
 }
 
 // readStep reads the declaration of a step, and follows the package-level variables that it begins with.
@@ -199,7 +199,7 @@ func (sr sagaReader) readStep(e ast.Expr) sagaStep {
 
 		e = ast.Unparen(method.X)
 		if _, isVariable := e.(*ast.Ident); isVariable {
-			s.extends = true
+			s.extendsVariable = true
 		}
 	}
 

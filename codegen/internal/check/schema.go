@@ -249,7 +249,7 @@ func (d schemaBuilder) addType(t *Type) string {
 	if t == nil {
 		return ""
 	}
-	if !t.isNamedInLock() {
+	if !t.hasOwnLockSection() {
 		return d.addTypeStructure(t)
 	}
 
@@ -320,8 +320,8 @@ func (d schemaBuilder) addComposite(prefix, separator, suffix string, s wire.Typ
 	return name
 }
 
-// addLattice is like addType, for a lattice. The names of the framework's lattices begin with "crdt.", so that no struct has the
-// same name.
+// addLattice is like addType, for a lattice (a CRDT type). The names of the framework's lattices begin with "crdt.", so that no
+// struct has the same name.
 func (d schemaBuilder) addLattice(l *Lattice) string {
 	name := "crdt." + l.name
 	s := wire.TypeSchema{Class: l.name}

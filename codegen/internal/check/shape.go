@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// This file computes shapes: the texts by which the lock file describes types, such as "map[string][]Order". The numberer
-// compares the current shape of a field or a method with the locked one, to find incompatible changes. All signed integers have
-// the shape "int". Their widths are locked separately (bitsOf), because an integer may become wider.
+// This file computes shapes: the texts by which the lock file describes types, such as "map[string][]Order". The lockFileUpdater
+// compares the current shape of a field or a method with the recorded one, to find incompatible changes. All signed integers have
+// the shape "int". Their widths are recorded separately (integerWidths), because an integer may become wider.
 
 // Shape returns how t is encoded, as text. The Go name of a scalar is not part of it, so a rename changes nothing. A struct
-// appears by its name, and its fields are locked in a section of their own.
+// appears by its name, and its fields are recorded in a section of their own.
 func (ts *Types) Shape(t *Type) string {
 	if t.Recursive {
 		if _, ok := t.Go.(*types.Named); ok {
@@ -70,23 +70,23 @@ func (ts *Types) expandedShape(t *Type) string {
 	return ts.Title(t)
 }
 
-// bitsOf returns the widths of the integers in the shapes of some types, in order.
-func bitsOf(all ...*Type) (bits []int) {
+// integerWidths returns the widths of the integers in the shapes of some types, in order.
+func integerWidths(all ...*Type) (bits []int) {
 	for _, t := range all {
 		switch {
-		case t == nil, t.isNamedInLock():
+		case t == nil, t.hasOwnLockSection():
 		case t.Class == Int || t.Class == Uint:
 			bits = append(bits, t.Bits())
 		default:
-			bits = append(bits, bitsOf(t.Key, t.Elem)...)
+			bits = append(bits, integerWidths(t.Key, t.Elem)...)
 		}
 	}
 
 	return bits
 }
 
-// isNamedInLock reports whether shapes show the type's name, and a section of its own shows the rest.
-func (t *Type) isNamedInLock() bool {
+// hasOwnLockSection reports whether shapes show only the type's name, and its own section of the lock file shows the rest.
+func (t *Type) hasOwnLockSection() bool {
 	_, named := t.Go.(*types.Named)
 	return t.Class == Struct || t.Recursive && named
 }

@@ -15,21 +15,21 @@ import (
 )
 
 // This file computes the two hashes by which silos and devices tell whether two builds compute the same view. The fingerprint
-// hashes the text of a node's functions, so it changes with every rename. sourceCollector gathers that text for
-// checker.checkNodeArg, and Check calls fingerprintNodes. The code hash covers the normal form (normal.go), which survives
-// renames. Package emit asks for it through Model.Code. At run time the code hashes are compared if both sides have one, and the
-// fingerprints otherwise: see wire.Build.
+// hashes the text of the functions of a node (a dataflow operator), so it changes with every rename. sourceCollector gathers that
+// text for checker.checkNodeArg, and Check calls fingerprintNodes. The code hash covers the normal form (normal.go), which
+// survives renames. Package emit asks for it through Model.Code. At run time the code hashes are compared if both sides have one,
+// and the fingerprints otherwise: see wire.Build.
 
 // sourceCollector gathers the text of a function that is passed to a dataflow operator, and of all functions that it calls in the
 // module, without comments and layout. On the way it reports the variables that they must not use: see checkCaptures.
 type sourceCollector struct {
-	c         *checker
-	node      string    // the Go name of the node, for error messages
-	within    string    // the called function that is being read
-	reportPos token.Pos // where to report errors that are found in another package; may be NoPos
-	seen      map[*types.Func]bool
-	pending   []*types.Func
-	texts     []string
+	c           *checker
+	node        string    // the Go name of the node, for error messages
+	currentFunc string    // the called function that is being read
+	reportPos   token.Pos // where to report errors that are found in another package; may be NoPos
+	seen        map[*types.Func]bool
+	pending     []*types.Func
+	texts       []string
 }
 
 // collectLiteral checks a function literal, and returns its text.
@@ -60,7 +60,7 @@ func (s *sourceCollector) collectPending() []string {
 			continue // a method of an interface, or not written in Go
 		}
 
-		s.within = f.Name()
+		s.currentFunc = f.Name()
 		reportPos := s.reportPos
 		if !reportPos.IsValid() {
 			reportPos = decl.Pos()
@@ -149,8 +149,9 @@ func (x *Index) Migrations() uint64 {
 	return uint64(max(x.IndexedState.History.Oldest, 1)-1) + uint64(len(x.IndexedState.History.Steps))
 }
 
-// fingerprintNodes gives each node its fingerprint: a hash of the text of its functions, and of the shape of its elements. Silos
-// and devices whose generated code has no code hashes compare these, so the same source must give the same fingerprint forever.
+// fingerprintNodes gives each node its fingerprint: a hash of the text of its functions, and of the encoding of its elements
+// (deepShape). Silos and devices whose generated code has no code hashes compare these, so the same source must give the same
+// fingerprint forever.
 func (c *checker) fingerprintNodes() {
 	for _, n := range c.m.Nodes {
 		h := sha256.New()

@@ -10,10 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file locks everything that a cluster stores under a name: states, subscriptions, variables, streams, views, processes and
-// sagas. Model.Number calls the numberer's methods here. Each method gets a section of the lock file, describes what is stored as
-// entrySpec values, and lets assignNumbers (numbers.go) compare them with the file. The file begins with helpers that determine
-// which types are stored and which are sent. That decides which changes of a struct are allowed.
+// This file records in the lock file everything that a cluster stores under a name: states, subscriptions, variables, streams,
+// views, processes and sagas. Model.Number calls the lockFileUpdater's methods here. Each method gets a section of the lock file,
+// describes what is stored as entrySpec values, and lets assignNumbers (numbers.go) compare them with the file. The file begins
+// with helpers that determine which types are stored and which are sent. That decides which changes of a struct are allowed.
+//
+// To lock something is to record it in that file, so that an incompatible change is rejected later. A shape is the text by which
+// the lock file describes the encoding of a type, such as "map[string]Order". A lattice is a CRDT type.
 
 const (
 	orMigrate = ", or write a //grain:migrate function from the old stored type to a new struct"
@@ -192,7 +195,7 @@ func (l *Lattice) ordered() (all []bool) {
 	for _, a := range l.Args {
 		switch a := a.(type) {
 		case *Type:
-			all = append(all, slices.Repeat([]bool{crdtLattices[l.name] == "o"}, len(bitsOf(a)))...)
+			all = append(all, slices.Repeat([]bool{crdtLattices[l.name] == "o"}, len(integerWidths(a)))...)
 		case *Lattice:
 			all = append(all, a.ordered()...)
 		}
@@ -202,7 +205,7 @@ func (l *Lattice) ordered() (all []bool) {
 }
 
 // numberStates numbers the states of an implementation.
-func (n *numberer) numberStates(i *Impl) {
+func (n *lockFileUpdater) numberStates(i *Impl) {
 	if len(i.States) == 0 && !n.f.Has("state "+i.ClusterKind) {
 		return
 	}
@@ -233,15 +236,15 @@ func (n *numberer) numberStates(i *Impl) {
 // versionedSpec returns the entrySpec of a value that migrations may convert. v (migrate.go) has its type, the History to fill
 // in, and the texts that surround the type in its shape. So a txn.State, a grains.State and a journal of one type have different
 // shapes, and a change between them is rejected.
-func (n *numberer) versionedSpec(v *versionedValue, pos token.Pos, name, fix string) entrySpec {
-	return entrySpec{pos: pos, name: name, shape: v.shape(n.m.Types, v.typ), bits: bitsOf(v.typ), fix: fix, otherFixes: orMigrate, versioned: v}
+func (n *lockFileUpdater) versionedSpec(v *versionedValue, pos token.Pos, name, fix string) entrySpec {
+	return entrySpec{pos: pos, name: name, shape: v.shape(n.m.Types, v.typ), bits: integerWidths(v.typ), fix: fix, otherFixes: orMigrate, versioned: v}
 }
 
 func (i *Impl) interfaceName() string { return types.Unalias(i.Iface).(*types.Named).Obj().Name() }
 
 // lockSubscriptions locks the methods that receive events. How far a method has read its stream is stored under the method's
 // original name.
-func (n *numberer) lockSubscriptions(i *Impl) {
+func (n *lockFileUpdater) lockSubscriptions(i *Impl) {
 	if len(i.Receives) == 0 && !n.f.Has("subscriptions "+i.ClusterKind) {
 		return
 	}
@@ -251,7 +254,7 @@ func (n *numberer) lockSubscriptions(i *Impl) {
 	var specs []entrySpec
 	for _, r := range i.Receives {
 		if n.f.Format < lock.Format && r.Was != "" { // such a file has no subscriptions, so trust the //grain:was
-			_, _ = s.Take(r.Was, r.DeclaredName)
+			_, _ = s.Take(r.Was, r.DeclaredName) // creates the entry under the old name
 		}
 
 		fix := fmt.Sprintf("give the method for the new stream another name, and write //grain:dropped subscription %s%s", prefix, r.Method)
@@ -286,7 +289,7 @@ func (n *numberer) lockSubscriptions(i *Impl) {
 }
 
 // lockSharedKinds locks variables, streams, views and processes.
-func (n *numberer) lockSharedKinds() {
+func (n *lockFileUpdater) lockSharedKinds() {
 	for _, v := range n.m.Variables {
 		n.lockVariable(v)
 	}
@@ -313,7 +316,7 @@ func (n *numberer) lockSharedKinds() {
 
 // lockVariable locks the key and the type of a variable, and whether it is global. The values of a map, a register or a list may
 // be migrated, but only with a reverse migration, and not if the map has variable.MergeFields.
-func (n *numberer) lockVariable(v *Variable) {
+func (n *lockFileUpdater) lockVariable(v *Variable) {
 	s := n.f.Section("variable " + v.DeclaredName)
 	value := v.Value()
 	n.lockGlobal(v, s)
@@ -324,7 +327,7 @@ func (n *numberer) lockVariable(v *Variable) {
 	}
 
 	spec := entrySpec{
-		pos: v.Pos, name: "value", shape: n.m.Types.LatticeShape(value, nil), bits: bitsOf(value.types()...), ordered: value.ordered(),
+		pos: v.Pos, name: "value", shape: n.m.Types.LatticeShape(value, nil), bits: integerWidths(value.types()...), ordered: value.ordered(),
 		fix: "keep the type", otherFixes: orMove,
 		misrenamedShape: n.m.Types.LatticeShape(value, n.renamedTypes),
 	}
@@ -339,7 +342,7 @@ func (n *numberer) lockVariable(v *Variable) {
 			shapePrefix:    prefix,
 			shapeSuffix:    "]",
 			dropName:       v.DeclaredName,
-			bitsBefore:     len(spec.bits) - len(bitsOf(t)),
+			prefixIntegers: len(spec.bits) - len(integerWidths(t)),
 			neverRewritten: true,
 		}
 
@@ -365,7 +368,7 @@ func (n *numberer) lockVariable(v *Variable) {
 
 // checkRawEvents rejects migrations of events that are strings or bytes. These are stored as they are, without a version
 // number.
-func (n *numberer) checkRawEvents(s *Stream) {
+func (n *lockFileUpdater) checkRawEvents(s *Stream) {
 	for _, step := range s.History.Steps {
 		if isRawEvent(step.From) || isRawEvent(step.To) {
 			n.reportBreaksData(step.Func.Pos(), "%s migrates the events of stream %s from or to a text or bytes, which are stored without a version: "+
@@ -377,7 +380,7 @@ func (n *numberer) checkRawEvents(s *Stream) {
 func isRawEvent(t *Type) bool { return t.Class == String || t.Class == Bytes }
 
 // lockKey locks the key of a family of variables or of a stream. A single variable or stream has no key.
-func (n *numberer) lockKey(pos token.Pos, s *lock.Section, key types.Type, fix string) {
+func (n *lockFileUpdater) lockKey(pos token.Pos, s *lock.Section, key types.Type, fix string) {
 	keyType := ""
 	if key != nil {
 		keyType = keyShape(key)
@@ -402,7 +405,7 @@ func keyText(keyType string) string {
 }
 
 // lockKeyFields locks the order of the fields of a struct key, because a key is stored as the sequence of their values.
-func (n *numberer) lockKeyFields(pos token.Pos, owner string, s *lock.Section, key types.Type) {
+func (n *lockFileUpdater) lockKeyFields(pos token.Pos, owner string, s *lock.Section, key types.Type) {
 	fields := keyFields(key)
 	if reordered(s.KeyFields, fields) {
 		n.reportBreaksData(pos, "the key of %s had the fields %s and now has %s, so each key would find another one's data: keep the order",
@@ -438,7 +441,7 @@ func keyFields(key types.Type) (names []string) {
 }
 
 // lockSagas locks what the runs of sagas store: the types of their data and signals, and the steps of each version.
-func (n *numberer) lockSagas() {
+func (n *lockFileUpdater) lockSagas() {
 	for _, s := range n.m.Sagas {
 		data := &versionedValue{typ: s.Data, history: &s.History, dropName: "saga:" + s.DeclaredName}
 		specs := []entrySpec{n.versionedSpec(data, s.Pos, "data", "declare a saga with another name")}

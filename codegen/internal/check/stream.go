@@ -12,9 +12,9 @@ import (
 )
 
 // This file reads streams of published events, and the methods of grains that receive them with //grain:subscribe.
-// checker.readVariables calls readStream for each stream. checker.readImpl calls readSubscribedMethods, which checks that the
-// keys and the events of the stream fit the grain and the method. stored.go locks both. Methods that return an iterator are also
-// called streams; they are in traits.go.
+// checker.readVariables calls readStream for each stream. checker.readImpl calls readSubscribedMethods, which checks that the keys
+// and the events of the stream fit the grain and the method. stored.go records both in the lock file. Methods that return an
+// iterator are also called streams; they are in traits.go.
 
 const streamPath = load.Module + "/grains/stream"
 
@@ -57,8 +57,9 @@ func (c *checker) readStream(v *types.Var, call *ast.CallExpr) string {
 	return name
 }
 
-// readKeyedDeclaration reads pkg.Of[E]("name"), or such a call wrapped in pkg.By[K], for streams and rooms. It returns the name,
-// K or nil, and E. E is nil if the declaration cannot be read. noun and example are for error messages.
+// readKeyedDeclaration reads pkg.Of[E]("name"), or such a call wrapped in pkg.By[K], for streams and for the rooms of package
+// presence. It returns the name, K or nil, and E. E is nil if the declaration cannot be read. noun and example are for error
+// messages.
 func (c *checker) readKeyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, noun, example string) (name string, key, elem types.Type) {
 	args := types.Unalias(v.Type()).(*types.Named).TypeArgs()
 	elem = args.At(args.Len() - 1)

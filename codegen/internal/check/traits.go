@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file reads the directives that take at most one value: the traits and limits of a method, the version and the kind of an
-// interface, and the durations of //grain:idle and //grain:expire. It also recognises methods that return an iterator, which have
-// the trait Stream. readMethod, readInterface and readImpl call these functions. Each function reports an invalid value, and an
-// absent directive yields the default.
+// This file reads the directives that take at most one value: the traits (properties such as ReadOnly) and limits of a method, the
+// version and the kind of an interface, and the durations of //grain:idle and //grain:expire. It also recognises methods that
+// return an iterator, which have the trait Stream. readMethod, readInterface and readImpl call these functions. Each function
+// reports an invalid value, and an absent directive yields the default.
 
 // maxIdleTime is the longest duration that //grain:idle accepts: a year.
 const maxIdleTime = 365 * 24 * time.Hour

@@ -502,7 +502,8 @@ func (ts *Types) reserveName(base, id string) string {
 }
 
 // MethodName returns a name for the method m of i, which package emit appends to "args" and "method". The results clash with no
-// other method, with no type, and with no stub of the interfaces in all. The stub of Empty is emptyRef, for example.
+// other method, with no type, and with no stub (generated reference type) of the interfaces in all. The stub of Empty is emptyRef,
+// for example.
 func (ts *Types) MethodName(all []*Interface, i *Interface, m *Method) string {
 	for _, other := range all {
 		ts.reserveName(load.Upper(other.Name)+"Ref", "stub "+other.Name)

@@ -13,10 +13,10 @@ import (
 )
 
 // This file reads the package-level Go variables that declare something to the cluster. Check calls readVariables, which selects
-// them by type. Replicated variables and the nodes of dataflow graphs are read here; sagas, streams, rooms and file stores have
-// their own source files. Each must be declared by a direct call with a constant name, because grainc only reads the source and
-// does not run it. Functions that are passed to a node must be pure: sourceCollector (source_hash.go) follows their calls, and reports
-// the variables that they use.
+// them by type. Replicated variables and the nodes (operators) of dataflow graphs are read here; sagas, streams, presence rooms
+// and file stores have their own source files. Each must be declared by a direct call with a constant name, because grainc only
+// reads the source and does not run it. Functions that are passed to a node must be pure: sourceCollector (source_hash.go) follows
+// their calls, and reports the variables that they use.
 
 // readVariables reads the package-level Go variables that declare replicated variables, nodes, dataflow rules and the like, in
 // source order.
@@ -161,8 +161,9 @@ func (c *checker) declaredName(v *types.Var, call *ast.CallExpr) string {
 	return name
 }
 
-// readVariable reads a variable.Var or variable.Family, and returns its declared name. The type of its handle determines the CRDT
-// type, and therefore which function of package variable the generated code calls, and with which codecs.
+// readVariable reads a variable.Var or variable.Family, and returns its declared name. The type of its handle, through which code
+// reads and writes it, determines the CRDT type, and therefore which function of package variable the generated code calls, and
+// with which codecs.
 func (c *checker) readVariable(v *types.Var, call *ast.CallExpr) string {
 	args, isVar := load.Is(v.Type(), variablePath, "Var")
 	m := &Variable{Name: v.Name(), Pos: v.Pos()}
@@ -317,7 +318,7 @@ func (c *checker) readNode(v *types.Var, call *ast.CallExpr) string {
 }
 
 // checkNodeArg checks an argument of the operator that declares v. An input must be a named node or a source. The text of a
-// function, and of all that it calls, is added to n.functions for the fingerprint.
+// function, and of all that it calls, is added to n.functions for the hash that identifies the node's code (Node.Fingerprint).
 func (c *checker) checkNodeArg(v *types.Var, n *Node, arg ast.Expr) {
 	arg = ast.Unparen(arg)
 	t := c.p.Info.TypeOf(arg)
@@ -397,7 +398,7 @@ func (s *sourceCollector) checkCaptures(p *load.Package, body ast.Node, reportPo
 
 // checkVariable reports id, a use of the Go variable o inside body, unless o is a field, is local to body, or belongs to another
 // module. Each silo and device computes a view by itself, and a Go variable could have a different value on each. s.node and
-// s.within name the node and the called function in the error message.
+// s.currentFunc name the node and the called function in the error message.
 func (s *sourceCollector) checkVariable(p *load.Package, o *types.Var, id *ast.Ident, body ast.Node, reportPos token.Pos) {
 	if o.IsField() || o.Pkg() == nil {
 		return
@@ -422,8 +423,8 @@ func (s *sourceCollector) checkVariable(p *load.Package, o *types.Var, id *ast.I
 		return
 	}
 
-	if s.within != "" {
-		subject += " (in " + s.within + ")"
+	if s.currentFunc != "" {
+		subject += " (in " + s.currentFunc + ")"
 	}
 
 	s.c.report(pos, "%s uses the variable %s: functions of a graph are pure, since every node computes them by itself; pass it as data, "+

@@ -109,7 +109,7 @@ func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 // warnOfMissingMigration warns if some build includes a variable, but excludes one of its migration functions by a build
 // constraint. The generated code does not compile there. Leaving the variable out instead would make devices discard their
 // pending changes to it. This is not an error, because the application may never compile that build.
-func (n *numberer) warnOfMissingMigration(v *Variable) {
+func (n *lockFileUpdater) warnOfMissingMigration(v *Variable) {
 	constraints := n.m.Package.Constraints
 	for _, step := range v.History.Steps {
 		for _, f := range []*types.Func{step.Func, step.Back} {
@@ -150,8 +150,8 @@ func (i *Impl) referencedDecls() []token.Pos {
 	return positions
 }
 
-// referencedDecls returns the positions of the declarations that the generated code of a node refers to. An index needs the type
-// of its state, but not the implementation.
+// referencedDecls returns the positions of the declarations that the generated code of a dataflow node refers to. An index needs
+// the type of its state, but not the implementation.
 func (n *Node) referencedDecls() (positions []token.Pos) {
 	if n.Index == nil {
 		return []token.Pos{n.Pos}

@@ -13,8 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file contains the code that the TypeScript and OpenAPI generators share. New copies the models, omitting the declarations
-// that the patterns of grainc's flag -serve exclude. The functions at the end describe how a Go type appears in JSON.
+// This file contains the code that the TypeScript and OpenAPI generators share. New copies the models (check.Model, the
+// declarations of one package), omitting the declarations that the patterns of grainc's flag -serve exclude. The functions at the
+// end describe how a Go type appears in JSON.
 
 // App describes a set of packages as clients see them.
 type App struct {
@@ -26,8 +27,8 @@ type App struct {
 	protoTypes map[string]load.ProtoType // the messages and enums that appear as JSON, by their full names
 }
 
-// New describes the packages of models, which must already be numbered. serve holds patterns as in silo.APIConfig.Serve. Without
-// patterns, everything is described.
+// New describes the packages of models, on which Model.Number must already have been called. serve holds patterns as in
+// silo.APIConfig.Serve. Without patterns, everything is described.
 func New(program *load.Program, models []*check.Model, serve []string) (*App, error) {
 	a := &App{docs: docComments(program), source: program.Source, module: program.Module}
 	f := filter{serve, make([]bool, len(serve))}

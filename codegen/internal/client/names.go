@@ -12,9 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file assigns the names in an output. Several packages go into one file, so two declarations may have the same name. The
-// first one gets the name, and the second gets its package's name as a prefix. But a newly added declaration may come first. So
-// each output lists the Go declaration behind each name, and the next run keeps those names.
+// This file assigns the names in an output, which is the TypeScript module or the OpenAPI document. Several packages go into one
+// file, so two declarations may have the same name. The first one gets the name, and the second gets its package's name as a
+// prefix. But a newly added declaration may come first. So each output lists the Go declaration behind each name, and the next run
+// keeps those names.
 
 // nameSet holds the names that are taken in one scope.
 type nameSet map[string]bool
@@ -79,12 +80,12 @@ func (e exporter) export(taken nameSet, declaration string, candidates ...string
 	return e.assignedNames[declaration]
 }
 
-// exportIn is export for a declaration of a model's package.
+// exportIn is like export, for a declaration of a model's package.
 func (e exporter) exportIn(taken nameSet, m *check.Model, name string) string {
 	return e.export(taken, e.path(m.Package.Types)+"."+name, candidates(m.Prefix, name)...)
 }
 
-// exportType is export for a declared type.
+// exportType is like export, for a type that gets its own declaration in the output.
 func (e exporter) exportType(taken nameSet, t *check.Type) string {
 	n, _ := asDeclaredType(t)
 	if n.TypeArgs().Len() > 0 {

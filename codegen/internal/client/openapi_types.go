@@ -7,8 +7,8 @@ import (
 )
 
 // This file generates the JSON Schemas of the OpenAPI document, for Go types and for the values and changes of variables. They
-// must describe the JSON of package transcode. A declared type becomes a component, to which other schemas refer.
-// typescript_types.go and typescript_lattices.go do the same for TypeScript.
+// must describe the JSON of package transcode. A declared type, which is a struct or a recursive type, becomes a component, to
+// which other schemas refer. typescript_types.go and typescript_lattices.go do the same for TypeScript.
 
 // schema returns a new JSON Schema of a type.
 func (d *document) schema(t *check.Type) object {
@@ -132,8 +132,8 @@ func (d *document) updatesSchema(key, value *check.Type) object {
 	return described(array(entry), "Writes the given fields of existing records. It cannot be combined with put or delete.")
 }
 
-// latticeSchemas is variableSchemas for a writable lattice, or for a dot store, which is what an ORMap holds. A struct of
-// lattices has a member for each field.
+// latticeSchemas is like variableSchemas, for a lattice (a CRDT type) that clients can write, or for a dot store, which is what an
+// ORMap holds. A struct of lattices has a member for each field.
 func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 	firstArgSchema := func() object { return d.schema(l.Args[0].(*check.Type)) }
 	signed := component("schemas", "Int64")
@@ -210,6 +210,7 @@ func component(section, name string) object {
 	return object{"$ref": "#/components/" + section + "/" + name}
 }
 
+// record returns the schema of a JSON object with the given properties.
 func record(properties object, required ...string) object {
 	s := object{"type": "object", "properties": properties}
 	if len(required) > 0 {

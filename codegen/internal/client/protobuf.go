@@ -129,8 +129,8 @@ func upperCamel(name, separator string) (joined string) {
 	return joined
 }
 
-// exportProto is export for a message or an enum. The list of names identifies it by its protobuf name, so it keeps its name if
-// its Go package moves.
+// exportProto returns the name of a message or an enum in the generated file, as exporter.export does for Go declarations. That
+// file's list of names identifies it by its protobuf name, so it keeps its name if its Go package moves.
 func (e exporter) exportProto(taken nameSet, fullName string, t load.ProtoType) string {
 	return e.export(taken, protoIdentity(fullName), candidates(upperCamel(t.Package, "."), upperCamel(t.Name, "."))...)
 }

@@ -16,9 +16,9 @@ import (
 )
 
 // This file generates the TypeScript module. For each package, App.TypeScript prints the interfaces of grains and observers, a
-// constant for each variable, view, stream, room, file store and saga, and the errors. Each constant is a call of the runtime,
-// which is imported as $, with codecs as its arguments. typescript_types.go provides the types and codecs, and declares a struct
-// when it is first used.
+// constant for each variable, view, stream, presence room, file store and saga, and the errors. Each constant is a call of the
+// runtime library @martinelli/client, which is imported as $, with codecs as its arguments. typescript_types.go provides the types
+// and codecs, and declares a struct when it is first used.
 
 // pureAnnotation lets bundlers drop a declaration that a web page does not use.
 const pureAnnotation = "/* @__PURE__ */ "
@@ -194,7 +194,7 @@ func (s *tsFile) declareData(m *check.Model) {
 	}
 }
 
-// runtimeFuncs names the runtime's function for each class of variable that is not composed of other lattices.
+// runtimeFuncs names the runtime's function for each CRDT type that is not composed of other CRDTs.
 var runtimeFuncs = map[string]string{
 	"Set": "set", "RWSet": "set", "GSet": "growingSet", "Map": "mapVariable", "Register": "register", "MVRegister": "multiRegister",
 	"Counter": "counter", "GCounter": "counter", "BoundedCounter": "boundedCounter", "EWFlag": "flag", "DWFlag": "flag",
@@ -226,7 +226,7 @@ func (s *tsFile) variableExpr(v *check.Variable) string {
 }
 
 // viewExpr returns the TypeScript expression for a view. A view whose elements have keys can also be read by key, through its
-// member group. A paged view can only be read by key.
+// member group. A paged view, which is ordered and read in pages, can only be read by key.
 func (s *tsFile) viewExpr(n *check.Node) string {
 	byGroup := func(runtimeFunc string) string {
 		return runtimeCall("by", s.mappingOf(n.Elem.Key).codec, runtimeCall(runtimeFunc, quote(n.DeclaredName), s.mappingOf(n.Elem.Elem).codec))

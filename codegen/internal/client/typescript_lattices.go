@@ -2,11 +2,11 @@ package client
 
 import "github.com/martinelli-go/martinelli/codegen/internal/check"
 
-// latticeCodecs returns two TypeScript expressions for a writable lattice: the codec of its value, and the codec of a write.
-// TypeScript infers their types. tsFile.variableExpr calls it for variables that are composed of other lattices, such as an ORMap
-// or a struct of lattices, and it calls itself for their parts. A write is an object with some of the listed members, such as add
-// and remove. indent is the indentation for the lines of nested structs. document.latticeSchemas describes the same JSON for
-// OpenAPI.
+// latticeCodecs returns two TypeScript expressions for a lattice (a CRDT type) that clients can write: the codec of its value, and
+// the codec of a write. TypeScript infers their types. tsFile.variableExpr calls it for variables that are composed of other
+// lattices, such as an ORMap or a struct of lattices, and it calls itself for their parts. A write is an object with some of the
+// listed members, such as add and remove. indent is the indentation for the lines of nested structs. document.latticeSchemas
+// describes the same JSON for OpenAPI.
 func (s *tsFile) latticeCodecs(l *check.Lattice, indent string) (value, change string) {
 	arg := func(i int) string { return s.mappingOf(l.Args[i].(*check.Type)).codec }
 	firstArgArray := func() string { return runtimeCall("array", arg(0)) }

@@ -11,9 +11,9 @@ import (
 )
 
 // This file maps Go types to TypeScript. For each type it produces a tsMapping: the TypeScript type, and an expression for the
-// runtime's codec that converts it from and to JSON. typescript.go calls tsFile.mappingOf. A struct or a recursive type X is
-// declared on first use, with its codec in the constant $X. typescript_unions.go declares string types with constants. All other
-// types are written inline where they are used.
+// codec of the runtime library (imported as $) that converts it from and to JSON. typescript.go calls tsFile.mappingOf. A struct
+// or a recursive type X is declared on first use, with its codec in the constant $X. typescript_unions.go declares string types
+// with constants. All other types are written inline where they are used.
 
 // tsMapping is what a Go type maps to: the TypeScript type, and the expression for its codec.
 type tsMapping struct{ typ, codec string }

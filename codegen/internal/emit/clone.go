@@ -7,11 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/check"
 )
 
-// This file prints the expressions that make deep copies of mutable values.
+// This file prints the expressions that make deep copies of mutable values. A type counts as mutable if a plain copy would share
+// memory with the original. With location transparency, where local calls behave like remote calls, times and errors count too,
+// because encoding changes them.
 
 // cloneFunc returns the function that copies a mutable t.
 func (e *emitter) cloneFunc(t *check.Type) string {
-	if t.Class == check.Time { // times and errors count as mutable only with location transparency
+	if t.Class == check.Time {
 		return e.wire() + ".CloneTime"
 	}
 	if t.Class == check.Error {

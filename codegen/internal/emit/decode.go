@@ -32,8 +32,8 @@ func fieldsOf(t *check.Type, isArgs bool) []messageField {
 	return all
 }
 
-// decodeFunc returns the function that decodes a standalone value of t. outer is the type whose readT is being written. In
-// package wire, the names of decoders begin with Take.
+// decodeFunc returns the function that decodes a value of t that is a whole message. outer is the type whose readT is being
+// written. In package wire, the names of decoders begin with Take.
 func (e *emitter) decodeFunc(t, outer *check.Type) string {
 	if t.Class == check.Ref {
 		return e.refTypeVar(t) + ".Take"
@@ -177,8 +177,9 @@ func (e *emitter) arrayBuffer(f messageField) string {
 	return v
 }
 
-// readField writes the statements that read a field. As in protobuf, a field may occur several times: messages are then
-// merged, and lists grow. wire.Room reserves capacity in a slice, and wire.More appends a zero element to it.
+// readField writes the statements that read a field. As in protobuf, a field may occur several times: messages are then merged,
+// and lists grow. TimePart and wire.ReadPart merge one occurrence into the value so far. r.Text reads a string, and r.Blob a copy
+// of bytes. wire.Room reserves capacity in a slice, and wire.More appends a zero element to it.
 func (e *emitter) readField(f messageField, outer *check.Type) {
 	t := f.typ
 	w := e.wire()

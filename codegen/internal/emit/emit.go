@@ -52,7 +52,8 @@ type emitter struct {
 	// declared are the package-level names that the file declares.
 	declared map[string]bool
 	// foreignRefVars names the wire.RefType variables for the grain interfaces of other packages. binds holds the types whose
-	// bindT has been written or is waiting in bindQueue.
+	// bindT has been written or is waiting in bindQueue. bindT binds the grain references in a received value, so that their calls
+	// are made on behalf of the receiver.
 	foreignRefVars map[*types.Named]string
 	binds          map[*check.Type]bool
 	bindQueue      []*check.Type
@@ -68,8 +69,9 @@ type emitter struct {
 	sizeQueue []*check.Type
 }
 
-// File returns the generated file of a variant, formatted, and the package-level names that it declares. transparent is true if
-// the lock file turns on location transparency.
+// File returns the generated file of a variant (the part of a package under one combination of build constraints), formatted, and
+// the package-level names that it declares. transparent is true if the lock file turns on location transparency, with which local
+// calls behave like remote calls.
 func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, names []string, err error) {
 	m := v.Model
 	e := &emitter{
@@ -109,6 +111,8 @@ func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, 
 	}
 
 	e.writeIndexes()
+
+	// Lists reports whether the package needs the functions Grains and Shared, and Described whether it needs GrainSchema.
 	if m.Lists() {
 		e.writeLists()
 	}

@@ -9,15 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/check"
 )
 
-// This file prints the functions that encode, decode and copy the application's types, in the wire format of protobuf. Other
-// files call needFunctions to queue a type, and File later calls writeEncoders, which empties the queue. A type T gets appendT
-// and readT, which work on the fields of a message and call each other for nested types, and cloneT if it is mutable. encodeT and
-// decodeT wrap the first two for codecs. The bodies of readT are in decode.go, and the expressions of cloneT in clone.go.
+// This file prints the functions that encode, decode and copy the application's types, in the wire format of protobuf. Other files
+// call needFunctions to queue a type, and File later calls writeEncoders, which empties the queue. A type T gets appendT and
+// readT, which work on the fields of a message and call each other for nested types, and cloneT if it is mutable, that is, if a
+// plain copy is not enough. encodeT and decodeT wrap the first two for codecs. The bodies of readT are in decode.go, and the
+// expressions of cloneT in clone.go.
 //
 // appendField and readField must mirror each other, and proto.go describes the same bytes. Signed integers use zigzag encoding. A
 // struct is a nested message, which is left out if it is empty. A pointer that is not nil is a message that holds its target as a
-// standalone value, and is written even if that message is empty. Lists of numbers are packed, lists of strings repeat the field,
-// and other lists repeat a message for each element.
+// standalone value, and is written even if that message is empty. A standalone value is a whole message: a struct is the message
+// itself, and any other value is its field 1. Lists of numbers are packed, lists of strings repeat the field, and other lists
+// repeat a message for each element.
 //
 // A nested message is appended after its tag and one placeholder byte. wire.Sealed then puts the length there, and moves the
 // content if the length needs more bytes.
@@ -251,7 +253,7 @@ func tagBytes(number uint32, typ uint64) string {
 }
 
 // appendField writes the statements that append v, an expression of type t, as the field with the given number. Zero values are
-// mostly left out.
+// mostly left out. wire.AppendText appends a string or bytes with a length prefix, and wire.AppendMoment a timestamp.
 func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 	w := e.wire()
 	tagArgs := tagBytes(number, wireType(t))

@@ -16,14 +16,14 @@ import (
 // from JSON for //grain:protojson. Only such code imports the packages grpcgrain and messagejson, so other programs link neither
 // gRPC nor protobuf's JSON.
 
-const statusTable = "grpcErrorTable"
+const grpcErrorTableName = "grpcErrorTable"
 
 func useGRPCGrain(e *emitter) string { return e.use(grainsPath+"/grpcgrain", "grpcgrain") }
 
 // errorTableOf returns the name of the table that encodes the errors of an interface's methods, or "" if they need none.
 func errorTableOf(e *emitter, i *check.Interface) string {
 	if i.GRPC {
-		return statusTable
+		return grpcErrorTableName
 	}
 	return e.methodErrorTableName()
 }
@@ -31,11 +31,12 @@ func errorTableOf(e *emitter, i *check.Interface) string {
 // writeGRPCErrorTable writes the table that lets errors keep their gRPC status, if an interface needs it.
 func writeGRPCErrorTable(e *emitter) {
 	if slices.ContainsFunc(e.m.Interfaces, func(i *check.Interface) bool { return i.GRPC }) {
-		e.p("var %s = %s.ErrorTable(%s)\n", e.declare(statusTable), useGRPCGrain(e), cmp.Or(e.methodErrorTableName(), "nil"))
+		e.p("var %s = %s.ErrorTable(%s)\n", e.declare(grpcErrorTableName), useGRPCGrain(e), cmp.Or(e.methodErrorTableName(), "nil"))
 	}
 }
 
-// embeddedInStub returns the fields that a stub has before its wire.Ref, each followed by a semicolon.
+// embeddedInStub returns the fields that a stub (the generated reference type of an interface) has before its wire.Ref, each
+// followed by a semicolon.
 func embeddedInStub(e *emitter, i *check.Interface) (fields string) {
 	for _, t := range i.Unimplemented() {
 		fields += e.typ(t) + "; "

@@ -51,8 +51,8 @@ func (e *emitter) writeIndexKind(n *check.Node) {
 		methods = fmt.Sprintf(", %s.%sMethods()...", e.use(iface.Pkg().Path(), iface.Pkg().Name()), iface.Name())
 	}
 
-	// The fingerprint does not cover migrations of the state, which may change the rows. So the number of migrations is added to
-	// it.
+	// The fingerprint, a hash by which builds compare their indexes, does not cover migrations of the state, which may change the
+	// rows. So the number of migrations is added to it.
 	e.p("%s.NewIndex(%s, %s, %#016x, %[1]s.Index{Grain: %[5]q, State: %d, Durable: %t}, %s,",
 		e.wire(), n.Name, e.codec(n.Elem), n.Fingerprint+index.Migrations(), index.Impl.Kind, index.IndexedState.Number,
 		index.IndexedState.Durable, e.storedCodec(index.IndexedState.Type, index.IndexedState.History))

@@ -7,8 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file prints the code for structs marked //crdt:lattice. Each gets a crdt.Layout, which lists its fields with their
-// numbers and codecs. Every generated method is one call of that layout. load.LatticeMethods lists the methods.
+// This file prints the code for structs marked //crdt:lattice, whose fields are lattices (CRDT types). Each gets a crdt.Layout,
+// which lists its fields with their numbers and codecs. Every generated method is one call of that layout. load.LatticeMethods
+// lists the methods.
 
 func (e *emitter) crdt() string { return e.use(crdtPath, "crdt") }
 
@@ -60,7 +61,7 @@ func (e *emitter) writeLattice(l *check.LatticeStruct) {
 	}
 }
 
-// latticeCodec returns an expression for the codec of a lattice, or of a dot store.
+// latticeCodec returns an expression for the codec of a lattice, or of a dot store, which is what an ORMap holds under each key.
 func (e *emitter) latticeCodec(l *check.Lattice) string {
 	if l.Maker == "" {
 		decoder := l.Decoder

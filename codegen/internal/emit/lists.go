@@ -11,9 +11,9 @@ import (
 )
 
 // This file prints the two lists through which an application registers a package. Shared lists the kinds that clients need too:
-// variables, streams, rooms, views and sagas. Grains adds the kinds that only silos host: implementations of grains, dataflow
-// rules and file stores. File calls writeLists. The second half of the file prints what these lists and the methods refer to: the
-// tables that assign numbers to errors, and a variable codecT for each type that was passed to emitter.codec.
+// variables, streams, presence rooms, views and sagas. Grains adds the kinds that only silos host: implementations of grains,
+// dataflow rules and file stores. File calls writeLists. The second half of the file prints what these lists and the methods refer
+// to: the tables that assign numbers to errors, and a variable codecT for each type that was passed to emitter.codec.
 
 // writeLists writes the functions Grains and Shared.
 func (e *emitter) writeLists() {
@@ -85,6 +85,7 @@ func fieldNames(t *check.Type) string {
 }
 
 // writeSharedKinds writes a slice literal with the kinds of variables, streams, rooms and operators, between prefix and suffix.
+// WithCode attaches a hash of what a variable or an operator computes.
 func (e *emitter) writeSharedKinds(prefix, suffix string) {
 	e.p("%s[]%s.Kind{", prefix, e.grains())
 	for _, v := range e.m.Variables {
@@ -208,8 +209,9 @@ func (e *emitter) writeKind(i *check.Impl, names []string) {
 		e.p("impl := %s(%s)", i.Constructor.Name(), strings.Join(args, ", "))
 	}
 
-	// Each call gives a field its number, name and codec: KeepJournal a journal, Keep a grains.State, and Bind a txn.State.
-	// FoldIs adds the hash of the journal's Fold, which a silo uses to tell whether a stored snapshot is still valid.
+	// Each call gives a field its number, name and codec: KeepJournal a journal, Keep a grains.State, and Bind a txn.State. FoldIs
+	// adds the hash of the journal's Fold, which a silo uses to tell whether a stored snapshot is still valid. ExpireField sets
+	// the TTL of a grains.State, and ExpireSlot that of a txn.State.
 	for _, s := range i.States {
 		codec := e.bindingCodec(s.Stored(), e.storedCodec(s.Stored(), s.History))
 		if s.Event != nil {

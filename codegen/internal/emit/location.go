@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file prints the code that location transparency needs: clone functions that produce the same result as encoding and
-// decoding would, functions that bound the size of arguments and results, and the tables that encode errors.
-// grains/wire/location.go explains how calls use them.
+// This file prints the code for location transparency, the setting with which local calls behave like remote calls: clone
+// functions that produce the same result as encoding and decoding would, functions that bound the size of arguments and results,
+// and the tables that encode errors. grains/wire/location.go explains how calls use them.
 
 // markTimesAndErrorsMutable marks the types that hold a time or an error as mutable, so that they get clone functions. A plain
 // copy of such a value differs from a decoded one.

@@ -11,7 +11,8 @@ func (e *emitter) marshaler(t *check.Type) string {
 	return e.declare("marshaler" + t.Name)
 }
 
-// writeMarshalerFunctions writes the wire.Marshaler variable of t, and the functions for a standalone value of t.
+// writeMarshalerFunctions writes the wire.Marshaler variable of t, and the functions for a value of t that is encoded as a whole
+// message.
 func (e *emitter) writeMarshalerFunctions(t *check.Type) {
 	methodSuffix := "Text"
 	if t.Class == check.Binary {

@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// writeObserver writes the code of an observer interface L. It consists of the type LRef, whose methods send one-way calls; a
-// wire.ObserverMethod for each method, which dispatches them; and ObserveL, which registers an observer and returns its LRef.
-// wire.Tell is the function that sends a one-way call to an observer.
+// writeObserver writes the code of an observer interface L, whose methods are one-way callbacks. It consists of the type LRef,
+// whose methods send one-way calls; a wire.ObserverMethod for each method, which dispatches them; and ObserveL, which registers an
+// observer and returns its LRef. wire.Tell is the function that sends a one-way call to an observer.
 func (e *emitter) writeObserver(o *check.Interface) {
 	ref := e.declare(o.Name + "Ref")
 	observe := e.declare("Observe" + load.Upper(o.Name))

@@ -17,8 +17,8 @@ import (
 // must describe exactly the bytes that the encoders of encode.go write. Proto prints the services. The services request messages,
 // which are printed into protoEmitter.texts on first use, and appended to the file sorted by name.
 
-// protoHead is the header comment of the generated file. It explains how another language makes a call with the file's messages.
-const protoHead = `//
+// protoHeader is the header comment of the generated file. It explains how another language makes a call with the file's messages.
+const protoHeader = `//
 // These messages are what the encoders in grain_gen.go write and read. A call of a method is the message
 // Envelope of actor/envelope.proto in a frame, for service 5 (calls), whose payload is a CallRequest; the
 // payload of the answer is a CallReply:
@@ -91,7 +91,7 @@ func Proto(m *check.Model, numbers *lock.File) []byte {
 	errors := e.errorsComment()
 
 	var file bytes.Buffer
-	file.WriteString(Header + protoHead + "\nsyntax = \"proto3\";\n\npackage " + e.pkg + ";\n")
+	file.WriteString(Header + protoHeader + "\nsyntax = \"proto3\";\n\npackage " + e.pkg + ";\n")
 
 	for n, path := range slices.Sorted(maps.Keys(e.imports)) {
 		if n == 0 {
@@ -214,7 +214,7 @@ func (e *protoEmitter) claim(name string) string {
 	return claimed
 }
 
-// message returns the name of the message for a standalone value of t, and writes that message on first use.
+// message returns the name of the message that holds just a value of t, and writes that message on first use.
 func (e *protoEmitter) message(t *check.Type) string {
 	name := e.messageNames[t]
 	if name == "" {

@@ -14,8 +14,8 @@ import (
 // This file prints the code that lets references to grains be arguments, results and states. Each interface X gets the function
 // ParseX and a wire.RefType. The latter encodes a reference as the grain's key, plus the grain's kind if that differs from the
 // kind of X. A received reference must make its calls through the receiver's wire.Engine. So each type that contains references
-// gets a function bindT, which walks a value and binds them. needBind queues such a function, and File calls writeBinders to print
-// them.
+// gets a function bindT, which walks a value and binds them to that engine. needBind queues such a function, and File calls
+// writeBinders to print them.
 
 // writeRefType writes the wire.RefType of i and ParseX. For an exported interface it adds XRefType, for other packages.
 func (e *emitter) writeRefType(i *check.Interface) {
@@ -46,7 +46,8 @@ func (e *emitter) writeRefType(i *check.Interface) {
 	e.p("func %s() *%s.RefType[%s] { return &%s }\n", typ, e.wire(), i.Name, ref)
 }
 
-// localStubs returns the elements of a []wire.Stub, for the package's interfaces that embed the given interface.
+// localStubs returns the elements of a []wire.Stub, for the package's interfaces that embed the given interface. A stub is the
+// generated struct that implements a grain interface by making calls.
 func (e *emitter) localStubs(declared types.Type) (elements string) {
 	for _, i := range e.m.Interfaces {
 		if check.Embeds(i.Type, declared) {

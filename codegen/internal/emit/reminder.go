@@ -6,7 +6,7 @@ import "github.com/martinelli-go/martinelli/codegen/internal/check"
 // which silos call the method, and ClearXF removes it.
 func (e *emitter) writeReminder(i *check.Interface, m *check.Method) {
 	ctx, ref := e.use("context", "context"), "to"
-	if stubRefExpr(i) != "r.Ref" { // the stub does not embed its reference
+	if stubRefExpr(i) != "r.Ref" { // the generated reference type does not embed its wire.Ref
 		ref = "ref"
 	}
 

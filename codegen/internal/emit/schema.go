@@ -11,9 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has two parts. The first prints the schema table, which check.Model.Schema has built, as a Go literal in the function
-// GrainSchema. Zero fields are left out: the helpers return "" for them. The second part, from storedCodec on, prints the codecs
-// of stored types that have migrations. Such a codec wraps that of the oldest version in one wire.Migrated for each step.
+// This file has two parts. The first prints the schema table, the description of a package's stored and sent data that
+// check.Model.Schema has built, as a Go literal in the function GrainSchema. Zero fields are left out: the helpers return "" for
+// them. The second part, from storedCodec on, prints the codecs of stored types that have migrations. Such a codec wraps that of
+// the oldest version in one wire.Migrated for each step.
 //
 // Package wire documents the fields of the table. The field Is holds a category, such as "grain" or "variable". Was holds
 // earlier names. Back is the number of earlier versions in which a value is also written.
@@ -37,7 +38,7 @@ func (e *emitter) writeSchema(s *wire.Schema) {
 		imports = append(imports, fmt.Sprintf("{Package: %q}", load.QueryPath))
 	}
 
-	errors := slices.DeleteFunc(slices.Clone(s.Errors), func(f wire.FieldSchema) bool { // leave out the errors that this variant of the package lacks
+	errors := slices.DeleteFunc(slices.Clone(s.Errors), func(f wire.FieldSchema) bool { // leave out the errors that build constraints exclude from this file
 		return !slices.ContainsFunc(e.m.Errors, func(d *check.ErrorDef) bool { return d.Number == f.Number })
 	})
 	for _, field := range []string{
@@ -199,8 +200,8 @@ func (e *emitter) storedCodec(t *check.Type, h check.History) string {
 	return e.declare(migratedName(index))
 }
 
-// valueCodec is storedCodec for the values of a variable, and the elements of a view. wire.Converted makes all replicas encode a
-// migrated value identically. wire.WithoutNaN refuses to decode a value with a NaN.
+// valueCodec is like storedCodec, for the values of a variable, and the elements of a view. wire.Converted makes all replicas
+// encode a migrated value identically. wire.WithoutNaN refuses to decode a value with a NaN.
 func (e *emitter) valueCodec(t *check.Type, h check.History) string {
 	codec := e.storedCodec(t, h)
 	if len(h.Steps) > 0 {

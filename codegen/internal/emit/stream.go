@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file prints the code for streams of published events: their entries in the list of Shared, and the handlers of
-// methods with //grain:subscribe in the list of Grains. lists.go calls it.
+// This file prints the code for streams of published events: their entries in the list that the generated function Shared returns,
+// and the handlers of methods with //grain:subscribe in the list that Grains returns. lists.go calls it.
 
 func (e *emitter) stream() string { return e.use(load.Module+"/grains/stream", "stream") }
 

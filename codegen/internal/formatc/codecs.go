@@ -99,7 +99,8 @@ func call(function string, self int, args ...string) string {
 	return function + "(" + strings.Join(args, ", ") + ")"
 }
 
-// decoderParamType is the type of the decoder's third parameter, if it has one.
+// decoderParamType is the type of the decoder's third parameter, if it has one. The option "with" gives both the encoder and the
+// decoder such a parameter, and the option "given" only the decoder.
 func (m *message) decoderParamType() string { return cmp.Or(m.options["given"], m.options["with"]) }
 
 // thirdParam returns ", text" as a third parameter or argument, using c if text is empty. It returns "" if typ is "".
@@ -239,7 +240,7 @@ func (s *schema) writeDecoder(m *message) {
 	}
 
 	s.line("var f wire.Field\nfor off := 0; off < len(b) && err == nil; {\noff, err = f.Read(b, off)")
-	if m.has("vet") {
+	if m.has("vet") { // names a function that validates each field after it is read
 		s.line("err = %s(&f, err)", m.options["vet"])
 	}
 
@@ -287,6 +288,8 @@ func (s *schema) writeFieldDecoder(f *field) {
 		s.writeRejection(limit != "", "len("+x+") >= "+limit, tooMany, limit)
 	}
 
+	// Both options grow a list for one more element. wire.Roomy rejects a list whose memory is out of proportion to its encoding,
+	// and meter.Grow counts the memory towards the limit for decoding untrusted bytes.
 	if f.has("roomy") {
 		s.line("if %s, err = wire.Roomy(%[1]s, b, f); err != nil {\nreturn err\n}", x)
 	}

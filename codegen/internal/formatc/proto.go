@@ -18,7 +18,7 @@ import (
 func (s *schema) protoText() []byte {
 	imports := map[string]bool{}
 	for _, m := range s.messages {
-		if m.has("described") {
+		if m.has("described") { // a handwritten .proto file describes the package
 			return nil
 		}
 

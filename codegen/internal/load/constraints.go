@@ -14,9 +14,10 @@ import (
 	"strings"
 )
 
-// This file finds the build constraint of each declaration in a target, from the name of its file and its //go:build line.
-// loader.check stores them in Package.Constraints. Package check uses them to split its model into variants, each with a
-// generated file of its own, so that generated code compiles in every build. The names of those files are defined here too.
+// This file finds the build constraint of each declaration in a package that grainc generates code for, from the name of its file
+// and its //go:build line. loader.check stores them in Package.Constraints. Package check uses them to split its model into
+// variants, each with a generated file of its own, so that generated code compiles in every build. The names of those files are
+// defined here too.
 
 // VariantFile returns the name of the generated file for the nth variant, that is, the nth combination of build constraints. n
 // starts at 1.

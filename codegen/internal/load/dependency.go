@@ -12,7 +12,8 @@ import (
 )
 
 // This file finds the parameters of the generated function Grains: the parameters of the grains' constructors, and the types that
-// saga steps request from txn.Dependency. The stub and package check both use it, so they agree on that function's signature.
+// saga steps request from txn.Dependency. The stub (the in-memory substitute for the generated file) and package check both use
+// it, so they agree on that function's signature.
 
 // Dependency is a parameter of the generated function Grains.
 type Dependency struct {

@@ -7,9 +7,9 @@ import (
 	"slices"
 )
 
-// This file recognises the framework's types in go/types: grain interfaces, their implementations, and the package-level
-// variables that declare something to the cluster. The stub (stub.go) and package check both use these functions, so they
-// agree on what gets generated code. Types are matched by package path and name.
+// This file recognises the framework's types in go/types: grain interfaces, their implementations, and the package-level variables
+// that declare something to the cluster. The in-memory substitute for the generated file (stub.go) and package check both use
+// these functions, so they agree on what gets generated code. Types are matched by package path and name.
 
 // splitNamed returns the package path, the name and the type arguments of a named type, or zero values for any other type.
 func splitNamed(t types.Type) (pkg, name string, args *types.TypeList) {

@@ -9,9 +9,9 @@ import (
 )
 
 // This file finds the indexes of grains. //grain:indexed above a state, or above fields of its struct, creates a dataflow source
-// with one row for each grain. Application code uses the generated names XIndex and XRow, so the stub must declare them before
-// the package can be type-checked (indexStub). Package check validates the same Index values, and package emit prints the real
-// declarations.
+// with one row for each grain. Application code uses the generated names XIndex and XRow, so the stub, the in-memory substitute
+// for the generated file, must declare them before the package can be type-checked (indexStub). Package check validates the same
+// Index values, and package emit prints the real declarations.
 
 // IndexedDirective marks a grain's state, or fields of its struct, that dataflow graphs can read.
 const IndexedDirective = "//grain:indexed"

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// This file lists what grainc generates for a struct marked //crdt:lattice: the methods that make it a CRDT, NewS and
-// DecodeS. The stub declares them with bodies that panic (latticeStub). Package emit prints the real methods from the same
-// list, and package check reports clashes with it.
+// This file lists what grainc generates for a struct marked //crdt:lattice: the methods that make it a CRDT, NewS and DecodeS. The
+// stub, the in-memory substitute for the generated file, declares them with bodies that panic (latticeStub). Package emit prints
+// the real methods from the same list, and package check reports clashes with it.
 
 const crdtPath = Module + "/crdt"
 
-// LatticeDirective marks a struct whose fields are lattices. grainc makes the struct a lattice too.
+// LatticeDirective marks a struct whose fields are lattices (CRDT types). grainc makes the struct a lattice too.
 const LatticeDirective = "//crdt:lattice"
 
 // latticeStructs returns the names of the structs that are marked as lattices, in the order of the source.

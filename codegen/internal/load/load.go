@@ -18,15 +18,15 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// This file has Load, which works in three steps. It lists the packages and their dependencies with go/packages. It has the
-// go command build export data for the imports from other modules. Then it parses and type-checks the packages of the main
-// module, dependencies first, each twice: without and with its stub (stub.go). A package that uses txn.Dependency is checked a
-// third time. It runs go/types itself, because go/packages would read the generated files.
+// This file has Load, which works in three steps. It lists the packages and their dependencies with go/packages. It has the go
+// command build export data for the imports from other modules. Then it parses and type-checks the packages of the main module,
+// dependencies first, each twice: without and with its stub, an in-memory substitute for its generated file (stub.go). A package
+// that uses txn.Dependency is checked a third time. It runs go/types itself, because go/packages would read the generated files.
 
 const (
 	// GeneratedFile is the name of the file that grainc writes into a package.
 	GeneratedFile = "grain_gen.go"
-	// SchemaFunc is the generated function that returns a package's schema table.
+	// SchemaFunc is the generated function that returns the description of what a package stores and sends.
 	SchemaFunc = "GrainSchema"
 	// Module is the path of the module that generated code is written against.
 	Module = "github.com/martinelli-go/martinelli"

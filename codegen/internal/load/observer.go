@@ -22,8 +22,8 @@ func IsObserver(t types.Type) bool {
 	return false
 }
 
-// observerStub returns the part of the stub for observer interfaces. For an interface L, it declares the type LRef with the
-// methods of L, and the function ObserveL.
+// observerStub returns the declarations for observer interfaces, whose methods are one-way callbacks, in the substitute for the
+// generated file (stub.go). For an interface L, it declares the type LRef with the methods of L, and the function ObserveL.
 func (l *loader) observerStub(firstPass *types.Package, qualify types.Qualifier, declare func(name, rest string)) string {
 	var b strings.Builder
 	name := func(path string) string { return qualify(types.NewPackage(path, "")) }

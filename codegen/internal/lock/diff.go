@@ -9,7 +9,8 @@ import (
 
 // This file describes how a lock file has changed since Parse, in lines that grainc prints for the developer. Parse keeps a copy
 // of each section and entry in its field original, and Diff compares against those copies. Diff is called after package check has
-// requested all numbers with Section.Take, even if that has failed.
+// requested all numbers with Section.Take, even if that has failed. An entry's shape is the text that describes its encoding, and
+// an interface's lineage is its first hash, which builds must share to call each other.
 
 // Diff returns a line for each section or entry that was added, removed, renamed or refused since Parse. It returns nothing for a
 // file that was empty.
@@ -78,7 +79,7 @@ func (s *Section) diff() []string {
 			report("+ %s", text)
 		case e.refusedShape != "":
 			report("%s cannot become %s: refused", e.original.text(), e.refusedShape)
-		case s.retiresMissing && !e.isDeclared && !e.original.Retired:
+		case s.retireUndeclared && !e.isDeclared && !e.original.Retired:
 			report("- %s: removed; its number is not used again", text)
 		default:
 			if e.original.Name != e.Name {

@@ -11,7 +11,8 @@ import (
 // This file holds the in-memory form of a lock file, and assigns its numbers. The caller requests each section that the source
 // declares (File.Section), and the number of each of its entries by name (Section.Take). Both calls mark the section or entry as
 // declared. Anything that is undeclared afterwards was removed from the source, and is listed by Unused and Missing. File.String
-// (text.go) writes undeclared entries of a declared section as retired, and undeclared sections unchanged.
+// (text.go) writes undeclared entries of a declared section as retired, and undeclared sections unchanged. A retired entry only
+// reserves its number, so that the number is never reused.
 
 // Name is the name of the file.
 const Name = "grain_gen.lock"
@@ -56,7 +57,8 @@ type Section struct {
 	Entries []*Entry
 	// First is the first number to assign. Zero means 1.
 	First uint32
-	// Lineage and Version are set for an interface, and are otherwise 0.
+	// Lineage and Version are set for an interface, and are otherwise 0. The lineage is the hash that the interface had when it
+	// got its first numbers. Builds with the same lineage can call each other.
 	Lineage uint64
 	Version uint32
 	// Kind is the kind of an interface's grains, or "".
@@ -70,10 +72,10 @@ type Section struct {
 	Dropped bool
 	// KeepEmpty is set if the section is written even if it has no lines.
 	KeepEmpty bool
-	// File.Section sets both flags. isDeclared means that the package declares the section. retiresMissing means that its
+	// File.Section sets both flags. isDeclared means that the package declares the section. retireUndeclared means that its
 	// undeclared entries count as removed; a failed Rename clears it.
-	isDeclared, retiresMissing bool
-	original                   *Section // the section as Parse read it, without entries; nil for a new section
+	isDeclared, retireUndeclared bool
+	original                     *Section // the section as Parse read it, without entries; nil for a new section
 }
 
 // File is a lock file.
@@ -100,7 +102,7 @@ func (f *File) Section(title string) *Section {
 	}
 
 	s.isDeclared = true
-	s.retiresMissing = true
+	s.retireUndeclared = true
 	s.Dropped = false
 
 	return s
@@ -278,7 +280,7 @@ func (f *File) Retired(title string) (numbers []uint32) {
 	}
 
 	for _, e := range s.byNumber() {
-		if e.Retired || s.retiresMissing && !e.isDeclared {
+		if e.Retired || s.retireUndeclared && !e.isDeclared {
 			numbers = append(numbers, e.Number)
 		}
 	}

@@ -70,7 +70,7 @@ func (s *Section) Rename(declared []Rename) []error {
 		}
 
 		if err != nil {
-			s.retiresMissing = false // the caller requests no numbers now, so no entry may count as removed
+			s.retireUndeclared = false // the caller requests no numbers now, so no entry may count as removed
 		}
 	}
 
@@ -111,7 +111,8 @@ func (f *File) RenameSections(declared []Rename) (applied []Rename, errs []error
 var errUnknown = fmt.Errorf("unknown")
 
 // planRenames returns the renames that are still pending, and an error or nil for each declaration. locked reports whether the
-// file has a name. retire is set if names which are no longer declared will be retired: only then is Both an error.
+// file has a name. retire is set if names which are no longer declared will be retired, that is, kept only to reserve their
+// numbers: only then is Both an error.
 func planRenames(declared []Rename, locked func(string) bool, retire bool) (moves []Rename, errs []error) {
 	errs = make([]error, len(declared))
 	index := map[string]int{}

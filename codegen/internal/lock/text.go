@@ -21,7 +21,7 @@ const (
 	transparencyHint         = "# To make local calls behave like remote calls, uncomment the next line.\n" + commentedTransparentLine
 	commentedTransparentLine = "# " + TransparentLine
 	retiredSuffix            = " // retired"
-	// notesSeparator separates a shape from its notes.
+	// notesSeparator separates a shape, the text that describes an encoding, from its notes.
 	notesSeparator = " // "
 	// maxNumber is the largest field number that protobuf's wire format can hold.
 	maxNumber = 1<<29 - 1
@@ -204,7 +204,8 @@ func (e *Entry) parseNotes(notes string) error {
 }
 
 // String returns the text of the file. In a section that File.Section was called for, the entries that Section.Take was not called
-// for are written as retired. Other sections are written unchanged.
+// for are written as retired: they were removed from the source, and only reserve their numbers. Other sections are written
+// unchanged.
 func (f *File) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\nformat %d\n", header, Format)
@@ -240,7 +241,7 @@ func (s *Section) write(b *strings.Builder) {
 	writeLine(s.Key != "", "key %s", withNotes(s.Key, strings.Join(s.KeyFields, " ")))
 
 	for _, e := range s.byNumber() {
-		if e.Retired || s.retiresMissing && !e.isDeclared {
+		if e.Retired || s.retireUndeclared && !e.isDeclared {
 			writeLine(true, "%s", withNotes(e.text(), formatNote("bits", e.Bits), formatNote("was", e.Was))+retiredSuffix)
 			continue
 		}

@@ -21,7 +21,8 @@ type engine struct {
 	remote bool
 	kinds  map[string]wire.Kind
 	active map[wire.ID]any
-	// transparent reports whether the last call was to an interface with location transparency.
+	// transparent reports whether the last call was to an interface with location transparency, whose local calls behave like
+	// remote calls.
 	transparent bool
 }
 

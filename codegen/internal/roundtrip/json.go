@@ -13,8 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file tests the JSON form of values, which package transcode derives from the generated schema table. codecTester calls
-// testJSON for each valid encoding, and testMalformedJSON for malformed ones. If Package.Detour is set, each JSON value also
+// This file tests the JSON form of values, which package transcode derives from the generated schema (wire.Schema). codecTester
+// calls testJSON for each valid encoding, and testMalformedJSON for malformed ones. If Package.Detour is set, each JSON value also
 // passes through another process, which decodes and encodes it with generated code of its own language.
 
 // typeUse is where a type occurs: in the Args, the Result or the Element of a method.

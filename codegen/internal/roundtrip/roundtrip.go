@@ -128,7 +128,8 @@ func (c *codecTester) decode(b []byte) (reflect.Value, error) {
 	return out[0], err
 }
 
-// mustDecode decodes b, which is the encoding of v, and binds the result.
+// mustDecode decodes b, which is the encoding of v, and binds the grain references in the result to the fake engine, through which
+// they make calls.
 func (c *codecTester) mustDecode(b []byte, v reflect.Value) reflect.Value {
 	got, err := c.decode(b)
 	if err != nil {

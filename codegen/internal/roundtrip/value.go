@@ -33,7 +33,8 @@ func idOf(ref reflect.Value) wire.ID { return ref.Interface().(wire.Referrer).Gr
 func isRef(t reflect.Type) bool { return t.Kind() == reflect.Interface && t.Implements(refType) }
 
 // needsClone reports whether a plain copy of a value differs from a decoded one: it shares memory, or holds a time or an error.
-// Times and errors count because the randomly generated packages have location transparency, as all new packages do.
+// Times and errors count because the randomly generated packages have location transparency (local calls behave like remote
+// calls), as all new packages do.
 func needsClone(t reflect.Type) bool {
 	return containsType(t, nil, func(t reflect.Type) bool {
 		return t.Kind() == reflect.Slice || t.Kind() == reflect.Map || t.Kind() == reflect.Pointer || t == timeType || t == errorType
