@@ -18,14 +18,15 @@ import (
 
 // A replica admits a write by validating it against its state (crdt.Admission). It refuses a write that would have no effect, or
 // that would prevent later writes from taking effect. Admission happens before the replica applies a write (writer.go), when it
-// prepares a write for a transaction (write.go), and when a gateway calls AdmitChanges before a device's changes go to the
-// ledger.
+// prepares a write for a transaction (write.go), and when a gateway (the part of a silo that serves devices) calls AdmitChanges
+// before a device's changes go to the ledger.
 //
 // The variable's type does the validation. This file fills in the inputs of the crdt.Admission: Maker, the actor in whose name
-// the write takes effect; Stranger, for an untrusted user; Handed, for a change that a device has prepared and pushed; and
-// Member, which reports whether an actor may still write. The type returns its results in the same struct: Refused; Changed, if
-// it has corrected the write; Depends, if another state may give another result; Amount, a large amount that an untrusted user
-// adds to a counter; Made, the insertions into texts and lists; and Work, the cost of the check.
+// the write takes effect; InBlock, for a write in a transaction; Stranger, for an untrusted user; Promised, the counter amounts that
+// are already reserved; Handed, for a change that a device has prepared and pushed; and Member, which reports whether an actor may
+// still write. The type returns its results in the same struct: Refused; Changed, if it has corrected the write; Depends, if another
+// state may give another result; Amount, a large amount that an untrusted user adds to a counter; Made, the insertions into texts and
+// lists; and Work, the cost of the check.
 //
 // prepare turns a refusal into an error. If a replica lacks changes that the write has observed, or has no capacity for the
 // write, the error lets the caller try the next replica. The write thus reaches the store whose dots it refers to, and that store
@@ -34,8 +35,9 @@ import (
 // ledgerActor is the actor in whose name transactions and the changes of devices take effect.
 const ledgerActor = commit.Actor
 
-// admittingObject and admittingLattice are the optional methods by which a type takes part in admission. The types of package
-// variable implement them.
+// admittingObject and admittingLattice are the optional methods by which a type takes part in admission. Skip advances an actor's dot
+// counter past last, Minted returns the last dot that the actor has allocated, and AdmitBlock checks the operations of one
+// transaction together. The types of package variable implement them.
 type (
 	admittingObject interface {
 		Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
@@ -85,8 +87,8 @@ func (ad *admitter) newAdmission(ctx context.Context, t target, author crdt.Acto
 	return a
 }
 
-// isMember reports whether an actor is the ledger or the store of a silo. A silo that is down counts as long as it is a storage
-// silo, or may have writes that have not reached the others.
+// isMember reports whether an actor is the ledger or the store of a silo. A silo that is down counts as long as it is assigned
+// variables (Keeps), or may have writes that have not reached the others.
 func (ad *admitter) isMember(actor crdt.Actor) bool {
 	if actor == ledgerActor || actor == ad.cfg.Actor {
 		return true
@@ -365,6 +367,7 @@ func (r request) withChanges(changes []*commit.Change) request {
 // minted then counts as lost, if this replica lacks it although it has applied that part of the log. A dot that the ledger has
 // not minted yet never counts as lost, because it may still be assigned to another writer's element.
 func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error) {
+	// LedgerKeeps returns the ledger's metadata for the variable, and the ledger position as of which it is valid.
 	var minted uint64
 	if l, ok := t.kind.Lattice.(admittingLattice); ok && r.resumed && h.cfg.LedgerKeeps != nil {
 		if localMeta, pos := h.cfg.LedgerKeeps(t.id); h.position.await(ctx, pos) {

@@ -7,9 +7,9 @@ import (
 )
 
 // assemble creates a host and connects its parts. Open calls it, and then starts the goroutines. The last four arguments come
-// from the store: caughtUpView has the storage silos with which this silo last caught up, epochHistory lists the earlier epochs that
-// levels still need (level_history.go), seen has the states on which its variables depend, and oldestLate is the ledger position
-// of the oldest delta of a global variable that may have to be republished (global_late.go).
+// from the store: caughtUpView has the storage silos (see doc.go) with which this silo last caught up, epochHistory lists the earlier
+// sets of storage silos that levels still need (level_history.go), seen has the states on which its variables depend, and oldestLate
+// is the ledger position of the oldest delta of a global variable that may have to be republished (global_late.go).
 //
 // A part uses only parts that are created before it. Parts call back into the host only through two callbacks: fail and readUnloaded.
 func assemble(config Config, store storeRef, caughtUpView *view.Table, epochHistory *history, seen Seen, oldestLate uint64) *Host {
@@ -48,7 +48,7 @@ func assemble(config Config, store storeRef, caughtUpView *view.Table, epochHist
 		dependencies: h.dependencies, unlogged: h.unlogged, exchange: h.exchange, handoverDue: changed.due,
 	}
 	h.replicator.init()
-	h.queue.joining = &h.replicator.mu
+	h.queue.joinLock = &h.replicator.mu
 	h.auditor = &auditor{cfg: cfg, placement: h.placement, table: h.table, bulk: bulk, exchange: h.exchange}
 
 	// The parts that react to membership changes.
@@ -56,7 +56,8 @@ func assemble(config Config, store storeRef, caughtUpView *view.Table, epochHist
 	h.announcer = &announcer{cfg: cfg, placement: h.placement, remote: h.remote, due: newSignal()}
 	h.placer = &placer{
 		cfg: cfg, lifetime: h.lifetime, queue: h.queue, replicator: h.replicator, handoverDue: handoverDue, announce: h.announcer.due, fence: h.fence,
-		placement: h.placement, caughtUpView: caughtUpView, storageSilosChanged: newSignal(), installed: newSignal(), wanted: make(chan wire.ID, maxWanted),
+		placement: h.placement, caughtUpView: caughtUpView, storageSilosChanged: newSignal(), placementChanged: newSignal(),
+		fetchRequests: make(chan wire.ID, maxFetchRequests),
 	}
 	h.handover = &handover{
 		cfg: cfg, placement: h.placement, table: h.table, changed: changed, transfer: newTransfer(*h.exchange, bulkRequestTimeout), handoverDue: handoverDue,

@@ -50,6 +50,7 @@ func (a *auditor) run(ctx context.Context) {
 
 	var due map[view.SiloID]bool // the members of the first view that have not been audited yet
 	for len(kinds) > 0 && backoff.Sleep(ctx, auditInterval) {
+		// Pause while a test skips idle time.
 		a.cfg.Views.Lull.Await(ctx.Done())
 		v := a.placement.Load().view
 		if v == nil {

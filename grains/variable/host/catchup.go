@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A new replica catches up with the earlier storage silos, and refuses to serve each variable until it has done so
+// A new replica catches up with the earlier storage silos (see doc.go), and refuses to serve each variable until it has done so
 // (catchup_new_replica.go). A placementChange has the view before the change (from), the view after it (to), and a fetchState for
 // each earlier storage silo. For each earlier storage silo that is up (placementChange.pendingSilos), a goroutine takes these
 // steps:
@@ -36,7 +36,7 @@ import (
 const (
 	// catchUpInterval is the delay between two rounds of requests to the silos that have not answered.
 	catchUpInterval = 50 * time.Millisecond
-	// listTimeout is how long the request for a silo's hashes is retried before the state machine starts comparing with that silo
+	// listTimeout is how long the request for a silo's hashes is retried before the replication state machine starts comparing with that silo
 	// too.
 	listTimeout = 2 * time.Second
 	// chunkPollInterval is the delay between two checks on a variable that a silo is sending in chunks.
@@ -46,8 +46,8 @@ const (
 	maxPerRequest = 256
 	// maxRequestBytes and maxReplyBytes limit a request and its reply, unless a single variable is larger.
 	maxRequestBytes, maxReplyBytes = 256 << 10, 1 << 20
-	// maxWanted is the capacity of the queue of variables that callers are waiting for.
-	maxWanted = 64
+	// maxFetchRequests is the capacity of the queue of variables that callers are waiting for.
+	maxFetchRequests = 64
 )
 
 // catchUp fetches the variables of which this silo has become a replica, and answers other silos that are catching up. It records
@@ -105,7 +105,7 @@ func (cu *catchUp) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case id := <-cu.placer.wanted:
+		case id := <-cu.placer.fetchRequests:
 			startOnce(task{id: id}, func() { cu.fetchOne(ctx, id) })
 		case <-cu.placer.storageSilosChanged:
 		case <-retry:
@@ -428,8 +428,8 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 		}
 
 		r := request{before: pc.from.Number, after: pc.to.Number, applied: applied}
-		sources, _, orphaned := pc.sources(placement, pc.from.Replicas(id, k.Replicas), id)
-		if orphaned && time.Since(pc.start) >= storageSiloTimeout {
+		sources, _, askStorageSilos := pc.sources(placement, pc.from.Replicas(id, k.Replicas), id)
+		if askStorageSilos && time.Since(pc.start) >= storageSiloTimeout {
 			r = request{resumed: true} // even a lagging storage silo has the variables that were handed over to it
 		}
 

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// After a change of the storage silos, each silo asks every store for the hashes of the variables of which the requester is a
+// After a change of the storage silos (see doc.go), each silo asks every store for the hashes of the variables of which the requester is a
 // replica (catchup.go, level_collector.go). With opReplicaHashes, that takes one request per pair of silos, and the reply lists only the
 // requester's variables.
 //
@@ -157,8 +157,8 @@ func (p *placement) caughtUpBefore(number uint64) bool {
 	return !slices.ContainsFunc(p.placementChanges, func(pc *placementChange) bool { return pc.from.Number < number })
 }
 
-// storageSilosAt returns a view with the same storage silos as the view with the given number, or nil if the history does not
-// include that view.
+// storageSilosAt returns a view with the same storage silos as the view with the given number, or nil if the history of recent views
+// (level_history.go) does not include it.
 func (h *history) storageSilosAt(number uint64) *view.Table {
 	for _, e := range h.epochs {
 		if e.first <= number && number <= e.last.Number {

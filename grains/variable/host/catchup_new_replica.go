@@ -26,7 +26,7 @@ import (
 // silo that is up, and gives up on a silo that does not answer within storageSiloTimeout. It can therefore lack a write that was
 // made at the level All only after a crash, a partition or a failed handover. Two rules maintain this guarantee:
 //
-//   - The new replica does not give up on a storage silo that merely lags. After storageSiloTimeout it asks for that storage
+//   - The new replica does not give up on a storage silo (see doc.go) that merely lags. After storageSiloTimeout it asks for that storage
 //     silo's current state, however far behind the storage silo is.
 //   - If a silo leaves before it has answered, it may have handed over to a storage silo that has already answered, so all
 //     storage silos are asked again.
@@ -122,6 +122,7 @@ func (pc *placementChange) hasFetchedAll(from view.SiloID) bool {
 // That storage silo may have handed over to them, or may not yet have fetched from a silo that lost its vote while it was
 // joining. The second is that views were skipped: see catchup_skipped_views.go.
 func (pc *placementChange) pendingSilos(current *view.Table, self view.SiloID) (silos []view.SiloID) {
+	// Keepers lists the storage silos of a view, and Member.Keeps reports whether a member is one.
 	askAll := pc.unknownStorageSilos
 	for _, m := range pc.from.Keepers() {
 		switch {
@@ -178,10 +179,10 @@ func (pc *placementChange) mayAddReplica(k *wire.VariableKind, id wire.ID, silo 
 }
 
 // sources returns the silos from which a variable can still be fetched, and the number of its earlier replicas from which it has
-// been fetched. The sources are the remaining earlier replicas that are up. If none remains and none was fetched from, orphaned
-// is set, and the sources are all storage silos that are up. After skipped views, orphaned is also set once the earlier replicas
-// have answered, or if this silo was one of them.
-func (pc *placementChange) sources(p *placement, replicas []view.Member, id wire.ID) (sources []view.SiloID, fetched int, orphaned bool) {
+// been fetched. The sources are the remaining earlier replicas that are up. If none remains and none was fetched from,
+// askStorageSilos is set, and the sources are all storage silos that are up. After skipped views, askStorageSilos is also set once the
+// earlier replicas have answered, or if this silo was one of them.
+func (pc *placementChange) sources(p *placement, replicas []view.Member, id wire.ID) (sources []view.SiloID, fetched int, askStorageSilos bool) {
 	for _, m := range replicas {
 		done := pc.hasEverFetched(m.ID, id)
 		if done && !pc.hasSkippedViews(m.ID) {
@@ -192,14 +193,14 @@ func (pc *placementChange) sources(p *placement, replicas []view.Member, id wire
 		}
 	}
 
-	orphaned = len(replicas) > 0 && fetched+len(sources) == 0
+	askStorageSilos = len(replicas) > 0 && fetched+len(sources) == 0
 	if pc.unknownStorageSilos {
 		// The storage silos are asked in addition to the earlier replicas, because the wait for storage silos ends after
 		// storageSiloTimeout.
 		hasQuorum := len(sources) == 0 || fetched > len(replicas)/2
-		orphaned = hasQuorum || slices.Contains(sources, p.self)
+		askStorageSilos = hasQuorum || slices.Contains(sources, p.self)
 	}
-	if !orphaned || faults.Is(faults.AskKeepers) {
+	if !askStorageSilos || faults.Is(faults.AskKeepers) {
 		return sources, fetched, false
 	}
 
@@ -248,12 +249,12 @@ func (p *placement) caughtUp(k *wire.VariableKind, id wire.ID, before uint64) bo
 		}
 
 		replicas := pc.from.Replicas(id, k.Replicas)
-		sources, fetched, orphaned := pc.sources(p, replicas, id)
-		if orphaned && pc.waitsForStorageSilo(sources) {
+		sources, fetched, askStorageSilos := pc.sources(p, replicas, id)
+		if askStorageSilos && pc.waitsForStorageSilo(sources) {
 			faults.Probe("variables/new-replica-asks-keepers")
 			return false
 		}
-		if !orphaned && len(sources) > 0 && fetched <= len(replicas)/2 {
+		if !askStorageSilos && len(sources) > 0 && fetched <= len(replicas)/2 {
 			return false
 		}
 	}
@@ -288,9 +289,9 @@ func deadVotersWillBeReplaced(v *view.Table) bool {
 	return dead > 0 && (candidates > 0 || (voters-dead)/2 != voters/2)
 }
 
-// retryWhileNew retries attempt for up to newReplicaTimeout, as long as it certainly has had no effect and fails with a
+// retryWhileMoving retries attempt for up to newReplicaTimeout, as long as it certainly has had no effect and fails with a
 // *NotCounted or with errReplicasChange.
-func retryWhileNew(ctx context.Context, attempt func() error) error {
+func retryWhileMoving(ctx context.Context, attempt func() error) error {
 	var timeout <-chan time.Time
 	for delay := firstRetryDelay; ; delay = backoff.Next(delay, maxRetryDelay) {
 		err := attempt()

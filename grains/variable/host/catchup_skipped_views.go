@@ -44,8 +44,8 @@ func (pc *placementChange) hasSkippedViews(silo view.SiloID) bool {
 	return skipped || pc.earlier != nil && pc.earlier.hasSkippedViews(silo)
 }
 
-// mayHaveUnknownStorageSilos reports whether the views that self has skipped between before and after may have had a storage silo
-// that neither of those two views has. It returns false unless self is a storage silo in after.
+// mayHaveUnknownStorageSilos reports whether the views that self has skipped between before and after may have had a storage silo (a
+// member for which Keeps is true: see doc.go) that neither of those two views has. It returns false unless self is a storage silo in after.
 func mayHaveUnknownStorageSilos(before, after *view.Table, self view.SiloID) bool {
 	own, _ := after.Member(self)
 	if after.Number <= before.Number+1 || !own.Keeps() {

@@ -57,13 +57,13 @@ func (c *Client) firstZone(v *view.Table, self view.SiloID) string {
 // Mutate applies an operation at the first replica that is up and accepts it. See Host.Mutate.
 func (c *Client) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return c.ensureFreshWrite(ctx, id, op, "", 0, func(f freshness) error {
-		return retryWhileNew(ctx, func() error { return c.mutate(ctx, id, op, "", f) })
+		return retryWhileMoving(ctx, func() error { return c.mutate(ctx, id, op, "", f) })
 	})
 }
 
 // Prepare completes an operation with the state that it observes at a replica. See Host.Prepare.
 func (c *Client) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64) (prepared []byte, appliedPos uint64, err error) {
-	err = retryWhileNew(ctx, func() (err error) {
+	err = retryWhileMoving(ctx, func() (err error) {
 		prepared, appliedPos, err = c.prepare(ctx, id, op, "", after, freshness{})
 		return err
 	})
@@ -79,7 +79,7 @@ func (c *Client) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 // ReadAt is like Read, for a transaction. See Host.ReadAt.
 func (c *Client) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (appliedPos uint64, err error) {
 	err = c.ensureFresh(ctx, id, "", 0, func(f freshness) error {
-		return retryWhileNew(ctx, func() (err error) {
+		return retryWhileMoving(ctx, func() (err error) {
 			appliedPos, err = c.read(ctx, id, after, f, use, "")
 			return err
 		})
@@ -91,7 +91,7 @@ func (c *Client) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(
 // ReadAtLeast is ReadAt at a replica that has reached the position. See Host.ReadAtLeast.
 func (c *Client) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use func(wire.Object)) (appliedPos uint64, err error) {
 	err = c.require(ctx, id, "", position, func(f freshness) error {
-		return retryWhileNew(ctx, func() (err error) {
+		return retryWhileMoving(ctx, func() (err error) {
 			appliedPos, err = c.read(ctx, id, position, f, use, "")
 			return err
 		})
@@ -110,6 +110,7 @@ func (c *Client) Keys(ctx context.Context, family string) ([]string, error) {
 		}
 
 		// The silos may have waited for a new region to catch up, while silos that were not asked have taken over some keys.
+		// SameKeepers reports whether both views place variables on the same silos.
 		if c.views.Current().SameKeepers(before) {
 			return keys, nil
 		}
@@ -140,7 +141,8 @@ func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.Si
 	// The write is not idempotent: it must not go to a second replica if the first may have applied it.
 	answer, err := c.sendToReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, guarantees: d.withFreshness(f)}, self, false)
 
-	// recordStamps adds the stamps to the session. answer.at is set for a global variable, which the ledger has written.
+	// recordStamps adds the reply's stamps, which identify the replica's state, to the session token. answer.at is set for a global
+	// variable, which the ledger has written.
 	d.recordStamps(id, answer.stamps)
 	if answer.at > 0 {
 		c.recent.note(id, answer.at)
@@ -343,6 +345,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, caus
 		unavailable []view.SiloID // the silos that are down or do not answer
 	)
 
+	// Keepers lists the silos on which the view places variables.
 	storageSilos := v.Keepers()
 	r := request{op: opKeys, kind: family, applied: c.recent.positionOfFamily(family), guarantees: guarantees{required: cause}}
 	if cause > 0 { // The check below relies on the replicas of this view: see viewRange.
@@ -413,5 +416,6 @@ func mayHoldAllReplicas(v *view.Table, k *wire.VariableKind, silos []view.SiloID
 		replicas = storageSilos
 	}
 
+	// MostReplicas is the highest number of one variable's replicas that can be on these silos.
 	return v.MostReplicas(replicas, silos) >= replicas
 }

@@ -13,8 +13,9 @@ import (
 
 // The committer is the only goroutine that writes the deltas of declared variables to the store. Open starts it, and it ends when
 // the queue is closed and empty. For each batch from the queue (queue.go) it calls write, publish and compact, and then answers
-// the writers. A local write is joined only after its fsync, so no reader sees a dot that a crash could lose. Novelties that the
-// state machine has received are already joined, and are only logged here. If the store cannot be written, the host stops.
+// the writers. A local write is joined only after its fsync, so no reader sees a dot that a crash could lose. The changes that the
+// replication state machine has received (novelties: see doc.go) are already joined, and are only logged here. If the store cannot
+// be written, the host stops.
 
 const (
 	// maxBulkBytes and minBulkBytes bound the size of the bulk entries (the deltas from other replicas) in a batch that has few
@@ -23,7 +24,8 @@ const (
 	// bulkJoinTime is the time for joining the bulk entries of a batch that is always acceptable, even if the disk write is
 	// faster.
 	bulkJoinTime = 200 * time.Microsecond
-	// minLogBytes is the size to which a variable's log may grow, whatever the size of its base.
+	// minLogBytes is the size to which a variable's log may grow, whatever the size of its base, which is the stored state that the
+	// log extends.
 	minLogBytes = 4 << 10
 	// publishBatchSize is how many entries are published before replicator.mu is released for other goroutines.
 	publishBatchSize = 256
@@ -63,12 +65,14 @@ func (c *committer) run() {
 		}
 
 		if len(batch) > 0 {
+			// In tests that skip idle time, a write ends the idle period.
 			c.cfg.Views.Lull.Wrote()
 		}
 
 		start := time.Now()
 
-		// A batch needs an fsync unless all its entries have noSync. Unlogged deltas go to the disk with every fsync.
+		// A batch needs an fsync unless all its entries have noSync. Unlogged deltas, which came from the ledger and are not in the
+		// store yet, go to the disk with every fsync.
 		sync := len(batch) == 0 || slices.ContainsFunc(batch, func(e *entry) bool { return !e.noSync })
 		batch = c.unlogged.prependTo(batch, sync)
 		c.skipDeleted(batch)
@@ -178,10 +182,11 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 			continue
 		}
 
+		// v.next is the next sequence number of the variable's log. v.base and v.log are the stored sizes, in bytes.
 		e.seq = v.next
 		v.next++
 		v.log += len(e.delta)
-		v.touched = true
+		v.writtenInBatch = true
 		v.large.Store(v.base+v.log > largeBytes)
 		key = appendLogKey(key[:0], v.id, e.seq)
 		_ = b.Set(key, e.delta, nil) // a batch in memory cannot fail
@@ -277,13 +282,13 @@ func (c *committer) compact(batch []*entry) error {
 			options = pebble.Sync
 		}
 
-		if v == nil || !v.touched {
+		if v == nil || !v.writtenInBatch {
 			continue
 		}
 
-		// An empty variable becomes a candidate for unloading. A small one becomes a candidate for packing, unless it arrived
-		// packed.
-		v.touched = false
+		// An empty variable becomes a candidate for unloading. A small one becomes a candidate for packing (keeping it encoded in
+		// memory), unless it arrived packed.
+		v.writtenInBatch = false
 		if v.empty() {
 			c.table.emptied.add(v)
 		} else if e.packed.hash == 0 && v.base <= maxPackedBytes && !v.large.Load() {

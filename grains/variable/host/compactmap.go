@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// compactMap is a sorted map from names to values of a few bytes. The table keeps the stubs of unloaded variables in it. Its
-// records are stored contiguously in sorted pages, so it needs little more memory than their bytes, whereas a Go map would need
-// three times as much. It is designed for records of less than a hundred bytes, and has no lock.
+// compactMap is a sorted map from names to values of a few bytes. The host uses it for the summaries (stubs) of variables that were
+// evicted from memory. Its records are stored contiguously in sorted pages, so it needs little more memory than their bytes, whereas a
+// Go map would need three times as much. It is designed for records of less than a hundred bytes, and has no lock.
 type compactMap struct {
 	pages [][]byte // records, see appendRecord
 }

@@ -39,7 +39,7 @@ type Config struct {
 	// OwnZoneFirst makes this silo ask the replicas in its own zone first. By default it asks them in the view's order.
 	OwnZoneFirst bool
 
-	// Requests carries operations and reads. Replicas carries novelties.
+	// Requests carries operations and reads. Replicas carries the deltas that replicas send to each other.
 	Requests, Replicas Transport
 	// Repairs carries the notifications and requests that compare and transfer states, which are large and never urgent.
 	// Default: Replicas for notifications, and Requests for requests.
@@ -99,10 +99,10 @@ type Config struct {
 	// OnTrial marks the directory as unverified: it may be an outdated copy. The host then exchanges nothing with other silos
 	// until Trust is called.
 	OnTrial bool
-	// Misfit, if set, returns the error for Fatal when a message from the silo witness proves that the directory of some silo is
+	// Misfit, if set, returns the error for Fatal when a message from reporter proves that the directory of some silo is
 	// an outdated copy. If older is true, this store has lost a write of its own. Otherwise it has a write that another store has
 	// lost.
-	Misfit func(witness view.SiloID, older bool) error
+	Misfit func(reporter view.SiloID, older bool) error
 
 	hooks hooks
 }

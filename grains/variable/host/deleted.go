@@ -153,7 +153,7 @@ func (c *committer) remove(tags []commit.Tag, ids []wire.ID) error {
 		_ = b.DeleteRange(span.Start, span.End, nil)
 		c.table.remove(id)
 		c.watchBuffers.remove(id)
-		changed = append(changed, change{id: id}) // a nil novelty tells watchers of the deletion
+		changed = append(changed, change{id: id}) // a change without a delta tells watchers of the deletion
 	}
 
 	c.unsynced.Store(true)
@@ -216,7 +216,7 @@ func (c *committer) skipDeleted(batch []*entry) {
 	}
 }
 
-// remove drops the watch buffer of a deleted variable, and wakes its watchers.
+// remove drops a deleted variable's buffer of recent changes (watch_buffer.go), and wakes its watchers.
 func (wb *watchBuffers) remove(id wire.ID) {
 	wb.mu.Lock()
 	defer wb.mu.Unlock()

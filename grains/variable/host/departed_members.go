@@ -27,16 +27,17 @@ func (c *Config) rememberedNodes() func(machine.NodeID) bool {
 	return func(node machine.NodeID) bool { return listed[node] }
 }
 
-// forgetDeparted drops the stamp confirmations of the stores that the membership no longer lists. The caller holds mu.
+// forgetDeparted drops the confirmations of session stamps (see session.go) for the stores that the membership no longer lists. The
+// caller holds mu.
 func (ss *sessions) forgetDeparted() {
 	remembered := ss.cfg.rememberedNodes()
 	maps.DeleteFunc(ss.pendingByPeer, func(silo view.SiloID, _ *unconfirmedStamps) bool { return !remembered(nodeOf(silo)) })
 	maps.DeleteFunc(ss.confirmedByPeer, func(node machine.NodeID, _ []confirmedRange) bool { return !remembered(node) })
 }
 
-// forgetFollowers drops the records of what a silo follows (placement.peerFollows) for the stores that are in the previous view,
-// before, but not in this placement's view. A store that is in neither view is kept, because it may have joined since, and it
-// announces what it follows only once.
+// forgetFollowers drops the records of which extra copies a silo keeps (placement.peerFollows: see follow.go) for the stores that are
+// in the previous view, before, but not in this placement's view. A store that is in neither view is kept, because it may have joined
+// since, and it announces what it follows only once.
 func (p *placement) forgetFollowers(before *view.Table) {
 	maps.DeleteFunc(p.peerFollows, func(silo view.SiloID, _ following) bool {
 		_, wasListed := memberOf(before, silo)
@@ -45,11 +46,12 @@ func (p *placement) forgetFollowers(before *view.Table) {
 	})
 }
 
-// onlyStorageSilos returns a reduced copy of v that has the same number, and the same replicas for every variable. It omits the
-// slots and all other members, which account for nearly all of a view's memory. Use it for views that are retained after they
-// were replaced.
+// onlyStorageSilos returns a reduced copy of v that has the same number, and the same replicas for every variable. It has only the
+// members on which variables are placed, and omits the slots and all other members, which account for nearly all of a view's memory.
+// Use it for views that are retained after they were replaced.
 func onlyStorageSilos(v *view.Table) *view.Table {
 	number, storageSilos, _ := decodeStorageSilos(appendStorageSilos(nil, v)) // its own encoding always decodes
 
+	// view.Frozen builds a static view from a list of members.
 	return view.Frozen(number, nil, storageSilos...)
 }

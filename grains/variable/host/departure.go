@@ -17,11 +17,11 @@ import (
 // The directory of a silo that leaves may never be available again. The silo therefore hands over all its variables while it is
 // still their replica, in three phases:
 //
-//   - Copying (CopyOut). The silo still serves. It sends each variable to an active replica, or else to the first active silo in
-//     the variable's ranking. It then keeps sending the variables that change.
-//   - Frozen (HandOver). Once the silo has applied the marker (ledger_marks.go) of a view in which it is leaving, every delta
-//     that it gets from the ledger is also kept by an active silo. It refuses reads, writes and the handovers of other silos, and
-//     sends the last changes.
+//   - Copying (CopyOut). The silo still serves. It sends each variable to an active replica, or else to the first active silo in the
+//     variable's ranking, which is the order in which silos are chosen as its replicas. It then keeps sending the variables that change.
+//   - Frozen (HandOver). Once the silo has applied the view marker (a ledger entry with a view's number: see ledger_marks.go) of a
+//     view in which it is leaving, every delta that it gets from the ledger is also kept by an active silo. It refuses reads, writes
+//     and the handovers of other silos, and sends the last changes.
 //   - Left. The membership assigns other replicas, which fetch the variables from the silos that are up (catchup_new_replica.go).
 //
 // Two silos never rely on each other. A silo copies only when its own view shows it as leaving, and only to silos that are active
@@ -97,6 +97,7 @@ func (h *Host) Dropped(limit int, each func(id wire.ID, chunk []byte) error) err
 			continue
 		}
 
+		// Pieces splits the state into chunks.
 		chunks, err := v.Pieces(nil, limit)
 		if err != nil {
 			return fmt.Errorf("variable %v: %w", id, err)
@@ -210,6 +211,7 @@ func (d *departure) awaitLedger(ctx context.Context, limit time.Duration) error 
 
 		own, _ := d.ownMember()
 
+		// Since is the number of the view in which the silo entered its state.
 		return own.State != view.Active && viewMarker >= own.Since
 	})
 	if err != nil {
@@ -294,7 +296,7 @@ func (d *departure) routeOf(p *placement, k *wire.VariableKind, id wire.ID) rout
 
 	replicas := activeOthers(p.view.Replicas(id, k.Replicas), p.self)
 	if len(replicas) > 0 && len(d.transfer.failures) == 0 {
-		return route{receivers: replicas} // the usual case, which need not sort all storage silos
+		return route{receivers: replicas} // the usual case, which need not compute the whole ranking
 	}
 
 	lacksKind := func(m view.Member) bool { return d.transfer.lacksKind[destination{m.ID, id.Kind()}] }

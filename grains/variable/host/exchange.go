@@ -14,9 +14,9 @@ import (
 
 // This file has the steps by which two silos synchronise one variable while a caller waits. To pull, pullFrom compares hashes,
 // sends a digest, and logs the delta that comes back. To push, sendMissing asks for the other silo's digest, and sends the
-// missing changes in chunks, which the receiver passes to logDelta. Levels, sessions, the handover, audits and the borrowing of
-// rights are built on these steps. They run on the caller's goroutine. When they return, the transferred delta is durable at its
-// receiver.
+// missing changes in chunks, which the receiver passes to logDelta. Levels, sessions, the handover, checksum audits and the borrowing
+// of rights to bounded counters are built on these steps. They run on the caller's goroutine. When they return, the transferred delta
+// is durable at its receiver.
 
 // exchange compares single variables with another silo and transfers the difference, using requests. Its callers wait for the
 // result. The replicator does the same for all variables in the background, where no caller can wait for it.
@@ -36,7 +36,7 @@ type exchange struct {
 
 // pullFrom fetches and logs the changes to a variable that another silo has and this silo lacks. hash is the hash of the local
 // state, and equal reports whether the other silo has the same. For a level above One, the other silo must serve the variable as
-// a replica. It refuses if it has lost the state of one of the stamps.
+// a replica. It refuses if it has lost a state that one of a session's stamps identifies (see session.go).
 func (x *exchange) pullFrom(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (equal bool, err error) {
 	answer, err := x.pullWithReply(ctx, t, silo, level, hash, stamps...)
 	return err == nil && !answer.more, err
@@ -137,7 +137,7 @@ func (x *exchange) syncTo(ctx context.Context, silo view.SiloID, kind string, ke
 }
 
 // awaitDisk returns once everything that a silo has joined is durable there. It sends an empty opDiffer, which the silo answers
-// only then. A frozen silo (see departure.go) refuses.
+// only then. A frozen silo, which is in the last phase of leaving (departure.go), refuses.
 func (x *exchange) awaitDisk(ctx context.Context, silo view.SiloID, kind string) error {
 	_, err := x.bulk.ask(ctx, silo, x.epoch.encode(request{op: opDiffer, kind: kind}))
 	return err
@@ -188,6 +188,7 @@ func (x *exchange) sendMissing(ctx context.Context, dest view.SiloID, v *variabl
 
 // sendSince sends a silo the changes to a variable that a digest lacks, and waits until it has logged them.
 func (x *exchange) sendSince(ctx context.Context, dest view.SiloID, v *variable, digest []byte) error {
+	// Pieces computes those changes, and splits them into chunks.
 	chunks, err := v.Pieces(digest, x.cfg.Limit-messageOverhead)
 	if err != nil {
 		return fmt.Errorf("%w: its digest: %w", errPermanent, err)

@@ -21,7 +21,7 @@ import (
 // A silo may follow a kind, or a subset of its keys (a view.Share). It then keeps copies of variables of
 // which it is not a replica, for its dataflow views and processes. No write waits for these copies. Follow and FollowShare change
 // the placement, and the announcer's goroutine informs the other silos (opFollowing). From then on, the state machines of the
-// replicas send their novelties to this silo. Gather fetches the current states immediately, for a caller that cannot wait for
+// replicas send their new changes to this silo. Gather fetches the current states immediately, for a caller that cannot wait for
 // that.
 
 // following lists what a silo follows, in addition to the variables of which it is a replica. It is immutable.
@@ -168,6 +168,8 @@ func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool
 
 	var failed atomic.Int64
 	var wg sync.WaitGroup
+
+	// Keepers lists the silos on which the view places variables.
 	for _, m := range v.Keepers() {
 		if m.ID != h.cfg.Self && m.Alive() {
 			wg.Go(func() {
@@ -241,7 +243,7 @@ func (pl *placer) onFollowing(from view.SiloID, f following) {
 }
 
 // compareFollowed makes the state machine compare the kinds of which a silo now follows different variables. peer is the peer to
-// compare with, or 0 for all peers. A kind needs no comparison if the silo is a replica of all its variables (keepsAll). The
+// compare with, or 0 for all peers. A kind needs no comparison if the silo is a replica of all its variables. The
 // caller holds replicator.mu.
 func (pl *placer) compareFollowed(silo view.SiloID, peer machine.NodeID, old, current following) {
 	kinds := map[string]bool{}
@@ -249,7 +251,8 @@ func (pl *placer) compareFollowed(silo view.SiloID, peer machine.NodeID, old, cu
 	current.addKindsBeyond(old, kinds)
 
 	for kind := range kinds {
-		if k, err := kindOf(pl.cfg.Kinds, kind); err == nil && !pl.placement.Load().keepsAll(silo, k, kind) {
+		if k, err := kindOf(pl.cfg.Kinds, kind); err == nil && !pl.placement.Load().isReplicaOfAll(silo, k, kind) {
+			// replica.Replaced reports that the placement has changed.
 			pl.replicator.step(replica.Replaced{Peer: peer, Kind: kind})
 		}
 	}

@@ -20,9 +20,9 @@ import (
 
 // Region is the interface that a host needs from its silo for global variables. Its methods are called from any goroutine.
 type Region interface {
-	// Await returns once variables of a kind can be used, and the region has the writes that the stamps in seen identify. Only
-	// the stamps of regions count (wire.Stamp.OfRegion). A replica reflects those writes once it has applied the ledger up to
-	// pos. The error is a wire.ErrNotExecuted.
+	// Await returns once variables of a kind can be used, and the region has the writes that the stamps in seen identify. Stamps are
+	// the entries of a session token. Only the stamps of regions count (wire.Stamp.OfRegion). A replica reflects those writes once it
+	// has applied the ledger up to pos. The error is a wire.ErrNotExecuted.
 	Await(ctx context.Context, kind string, seen []wire.Stamp) (pos uint64, err error)
 	// CatchUp returns a position of the ledger that includes everything that was committed before the call. The error is a
 	// wire.ErrNotExecuted.
@@ -44,6 +44,8 @@ func (h *Host) SetRegion(r Region) { h.region = r }
 // writableKind is like kindOf, for a write by a caller on this silo.
 func (c *Config) writableKind(ctx context.Context, id wire.ID) (*wire.VariableKind, error) {
 	k, err := kindOf(c.Kinds, id.Kind())
+
+	// Derived marks a write of a process other than an invariant or a trigger.
 	if err == nil && k.Global && wire.ConsistencyOf(ctx).Derived {
 		err = fmt.Errorf("variable %s is global, and each region would run the process that writes it. Write it in a grain: %w", id.Kind(), wire.ErrUnsupported)
 	}
@@ -91,8 +93,8 @@ func (h *Host) awaitLedger(ctx context.Context, pos uint64) error {
 	return nil
 }
 
-// AwaitSilos waits briefly until the variables of this silo, and of all storage silos that are up in v, reflect the ledger up to
-// pos.
+// AwaitSilos waits briefly until the variables of this silo, and of all silos in v that are up and store variables (v.Keepers),
+// reflect the ledger up to pos.
 func (h *Host) AwaitSilos(ctx context.Context, v *view.Table, pos uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, 4*lagTimeout)
 	defer cancel()

@@ -20,9 +20,9 @@ import (
 // The version vectors of those regions count the writes as received, so no link between regions would ever deliver them.
 //
 // A silo may apply a delta of the ledger late, that is, well after its commit: while the silo starts, from a snapshot, or after a
-// change of the storage silos that the delta precedes. The host remembers which global variables have had late deltas. If such a
-// delta is from before the region's last loss, the silo republishes its copy of the variable: it appends the copy to the region's
-// log (commit.Republish).
+// change of the storage silos (see doc.go) that the delta precedes. The host remembers which global variables have had late deltas.
+// If such a delta is from before the region's last loss, the silo republishes its copy of the variable: it appends the copy to the
+// region's log (commit.Republish).
 //
 // The ids of those variables are only in memory. The store has the position of the oldest late delta, under lateKey. A silo that
 // finds that record when it starts was stopped before it was done, and treats all its global variables as having had a late delta
@@ -89,7 +89,8 @@ func (l *LateDeltas) tracks(kind string) bool {
 	return k != nil && k.Global && k.Replicas != wire.Everywhere
 }
 
-// note records the deltas of the ledger from a position on, if they are late. It must be called before they are queued.
+// note records the deltas of the ledger from a position on, if they are late. viewMarker is the number of the last view that the
+// ledger has recorded before them (ledger_marks.go). It must be called before they are queued.
 func (l *LateDeltas) note(p *placement, pos, viewMarker uint64, deltas []Delta) {
 	if !l.hasGlobal || viewMarker != unknownViewMarker && viewMarker >= p.subEpochs.wantedViewMarker() && !l.cfg.isReplaying(p) {
 		return

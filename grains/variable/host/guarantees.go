@@ -19,7 +19,7 @@ import (
 type guarantees struct {
 	level   wire.Level
 	session bool
-	stamps  []wire.Stamp // the stamps of the session, or the stamp of a follower's copy
+	stamps  []wire.Stamp // the states that the reader has seen (see session.go): those of its session, or of this silo's copy
 	once    string       // the idempotency id of a write that may be retried
 	again   bool         // this attempt is a retry
 
@@ -27,8 +27,8 @@ type guarantees struct {
 	// commit up to that position (ledger_committed.go). Earlier releases ignore it.
 	validated bool
 
-	// grant is the grant under which a process makes the request. catchUp is the level at which the replica first fetches the
-	// variable for that process. Both come from a wire.ProcessAccess. Earlier releases ignore them.
+	// grant has the slot and the fencing token of the process that makes the request. catchUp is the level at which the replica first
+	// fetches the variable for that process. Both come from a wire.ProcessAccess. Earlier releases ignore them.
 	grant   view.Grant
 	catchUp wire.Level
 

@@ -14,12 +14,12 @@ import (
 )
 
 // A silo may have the only copy of writes to a variable that it does not hold. That happens if it was a replica until the last
-// view, if it has kept a delta of the ledger, or if a leaving silo has handed the variable to it. The state machine does not
-// replicate such variables, so the handover's goroutine transfers them to an active replica (handover_transfer.go), which passes
-// them on to the others. The sending silo drives the whole process, whichever views the other silos have seen, and resumes it
-// after a restart. A silo that leaves does the same for all its variables (departure.go).
+// view, if it has kept a delta of the ledger, or if a leaving silo has handed the variable to it. The replication state machine does
+// not replicate such variables, so the handover's goroutine transfers them to an active replica (handover_transfer.go), which passes
+// them on to the others. The sending silo drives the whole process, whichever views the other silos have seen, and resumes it after a
+// restart. A silo that leaves does the same for all its variables (departure.go).
 //
-// Only a change of the storage silos or of their states requires a scan of all variables. In between, the committer records the
+// Only a change of the storage silos (see doc.go) or of their states requires a scan of all variables. In between, the committer records the
 // keys that change.
 
 // handoverRetryDelay is the delay before a failed handover is retried.

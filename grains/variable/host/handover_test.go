@@ -388,9 +388,9 @@ func TestNoAnswerThatPromisesTheDiskOvertakesAStep(t *testing.T) {
 		w.synced()
 
 		// A lock of the test's own stands for replicator.mu, which would hold up the committer too.
-		require.Same(t, &hosts[1].replicator.mu, hosts[1].queue.joining)
+		require.Same(t, &hosts[1].replicator.mu, hosts[1].queue.joinLock)
 		var step sync.Mutex
-		hosts[1].queue.joining = &step
+		hosts[1].queue.joinLock = &step
 
 		step.Lock()
 		answered := make(chan error, 1)

@@ -21,7 +21,7 @@ import (
 //
 //  1. opDiffer sends the hashes. The receiver returns the keys of the variables that differ.
 //  2. opSendStates sends the states of the small variables. Large ones are sent one by one, as differences (exchange.sendMissing).
-//  3. An empty opDiffer asks the receiver to take responsibility for the batch. A frozen silo refuses.
+//  3. An empty opDiffer asks the receiver to take responsibility for the batch. A silo in the last phase of leaving refuses.
 //
 // The receiver answers each request only once the data on which the answer relies is durable.
 
@@ -254,6 +254,7 @@ func (t *transfer) send(ctx context.Context, receiver view.Member, batch []wire.
 		return err
 	}
 
+	// Silos with an older format do not know opSendStates.
 	if receiver.Format() >= view.CausalFormat {
 		differing, err = t.sendSmall(ctx, receiver.ID, differing)
 		if err != nil {

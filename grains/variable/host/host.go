@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// tickInterval is how often the state machine's clock is advanced.
+// tickInterval is how often the replication state machine's clock is advanced.
 const tickInterval = 50 * time.Millisecond
 
 var (
@@ -106,6 +106,8 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 	}
 
 	h := assemble(cfg, storeRef{s}, caughtUpView, epochHistory, seen, oldestLate)
+
+	// With OnTrial, the silo calls Trust itself, once it has verified that the directory is not an outdated copy.
 	if !cfg.OnTrial {
 		h.Trust()
 	}
@@ -153,7 +155,7 @@ func (h *Host) Halt(cause error) {
 // Close writes the queued entries, and stops the host. Later writes are refused with wire.ErrNotExecuted.
 func (h *Host) Close() error {
 	h.closeOnce.Do(func() {
-		// flush makes the committer write the unlogged deltas.
+		// flush makes the committer write the ledger's deltas that are not in the store yet.
 		_ = h.queue.put(&entry{flush: true, noSync: true}, false) // it fails if nothing can be written
 		h.queue.close(errClosed)
 		<-h.committer.done
@@ -171,12 +173,12 @@ func (h *Host) runTicker(ctx context.Context) {
 	defer t.Stop()
 
 	for elapsed := tickInterval; ; elapsed += tickInterval {
-		h.cfg.Views.Lull.Await(ctx.Done())
+		h.cfg.Views.Lull.Await(ctx.Done()) // pauses while a test skips idle time
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			backoff.Align(t, tickInterval)
+			backoff.Align(t, tickInterval) // so that the process wakes once for all its tickers
 		}
 
 		h.pagedReads.tick()

@@ -17,15 +17,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo's gateway notifies its devices of changes to the variables that they hold. The silo is seldom a replica of those
-// variables, and keeps no copy. Instead it registers an interest in each variable at one replica, which is called the source.
+// A silo's gateway, which is the part that serves devices, notifies them of changes to the variables that they hold. The silo is seldom
+// a replica of those variables, and keeps no copy. Instead it subscribes to each variable (registers an interest) at one replica,
+// which is called the source.
 //
 //  1. The first interest at another silo starts a goroutine (listen). It opens a subscription with an opSubscription request, and
 //     then long-polls with further ones. Each request has the subscription's id in request.version. A source on this silo needs
 //     only a watcher.
 //  2. Lacks begins the interest, and returns the changes that the device's state lacks (opMissingChanges, with the interest's
-//     serial number in request.from). The source registers the interest before it reads its state, so no novelty is missed in
-//     between.
+//     serial number in request.from). The source registers the interest before it reads its state, so no novelty (the part of a delta
+//     that was new to the state) is missed in between.
 //  3. From then on, the polls return every novelty. They also tell the source which interests have ended. The serial number
 //     prevents such a notice from ending a later interest in the same variable.
 //
@@ -45,7 +46,7 @@ type Interests struct {
 	byID     keymap.Map[wire.ID, *interest]
 	sources  map[view.SiloID]*source
 	serial   uint64
-	progress map[uint64]Progress // the progress of each source, by store
+	progress map[uint64]Progress // the last state that each source has reported, by store: see rollback_progress.go
 
 	// See interest_prefix.go.
 	prefixes       Prefixes[uint64] // the serial of each prefix's interest
@@ -140,7 +141,7 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (chunks [][]byte, 
 	}
 
 	c.After = max(c.After, h.remote.recent.positionOf(id)) // the device may have started that transaction
-	err = retryWhileNew(ctx, func() error {
+	err = retryWhileMoving(ctx, func() error {
 		err := fmt.Errorf("variable %v: none of its replicas is up: %w", id, wire.ErrNotExecuted)
 		for silo := range in.candidates(k, id) {
 			i := in.begin(id, silo)
@@ -384,15 +385,15 @@ func (in *Interests) watchReplicas() {
 	defer t.Stop()
 
 	for since := uint64(0); ; {
-		in.host.cfg.Views.Lull.Await(in.ctx.Done())
+		in.host.cfg.Views.Lull.Await(in.ctx.Done()) // pauses while a test skips idle time
 		select {
 		case <-in.ctx.Done():
 			return
 		case <-t.C:
-			backoff.Align(t, time.Second)
+			backoff.Align(t, time.Second) // so that the process wakes once for all its tickers
 		}
 
-		// placement.since changes whenever the storage silos do. A new storage silo knows none of the interests in prefixes
+		// placement.since changes whenever the storage silos (see doc.go) do. A new storage silo knows none of the interests in prefixes
 		// (interest_prefix.go).
 		if placement := in.host.placement.Load(); placement.since != since {
 			since = placement.since

@@ -16,10 +16,10 @@ import (
 )
 
 // A device may hold all variables of a family whose keys begin with a prefix. In this file, a prefix is a wire.ID whose key is
-// that prefix. Such keys are spread over all silos, so the gateway's KeysUnder subscribes at every storage silo (opPrefix). Each
-// storage silo lists its keys, and from then on reports the name of each variable under the prefix that changes. It does not send
-// the novelties, which require an interest in the individual variable (interest.go). This file has both sides of the protocol,
-// and Written, which only lists keys.
+// that prefix. Such keys are spread over all silos, so the device's silo calls KeysUnder, which subscribes (opPrefix) at every
+// storage silo (see doc.go). Each storage silo lists its keys, and from then on reports the name of each variable under the prefix
+// that changes. It does not send the deltas, which require a subscription (an interest) to the individual variable (interest.go).
+// This file has both sides of the protocol, and Written, which only lists keys.
 //
 // An opPrefix request has the prefix in key, the maximum number of keys in amount, and the lowest key of the page in body.
 // version is the id of the requester's subscription at that silo. from is the serial of the interest, or 0 for none. Serials
@@ -112,7 +112,7 @@ func (in *Interests) OnPrefixes(onChange func(wire.ID), missed func()) {
 	in.onMissed = missed
 }
 
-// reportMissed tells the gateway that changes under prefixes may not have been reported.
+// reportMissed tells the caller of OnPrefixes that changes under prefixes may not have been reported.
 func (in *Interests) reportMissed() {
 	in.mu.Lock()
 	hasPrefixes := len(in.prefixes.values) > 0
@@ -172,6 +172,8 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, maxKeys int,
 		}
 
 		keys, failures = in.keysAtAll(ctx, v, k, r)
+
+		// wire.WithoutFate removes the outcome (not executed, or unknown) from the text of an error.
 		for _, silo := range r.listedBy {
 			if err := failures[view.SiloID(silo)]; err != nil {
 				return nil, fmt.Errorf("some keys may be missing: %s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
@@ -395,7 +397,7 @@ func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 const maxUnsorted = 4096
 
 // findWithPrefix returns the candidates for an opPrefix: the variables in memory, and the items of the unloaded ones. A family
-// keeps the former in a sorted and an unsorted list, and the latter as sorted stubs. The cost grows with the number of keys that
+// keeps the former in a sorted and an unsorted list, and the latter as sorted summaries (stubs). The cost grows with the number of keys that
 // have the prefix, not with the size of the family.
 func (l listingSpec) findWithPrefix(t *table, r request) (found []*variable, unloaded []item) {
 	t.mu.RLock()

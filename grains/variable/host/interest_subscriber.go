@@ -11,10 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the replica's side of the interests of other silos (interest.go). A silo opens a subscription with its first
-// opSubscription, adds a variable with opMissingChanges or a prefix with opPrefix, and then polls with opSubscription. The
-// committer passes each novelty to subscriber.notify, which queues it. If a novelty is too large or the queue is full, the
-// interest in that variable ends, and the silo is informed. A subscriber that stops polling expires.
+// This file is the replica's side of the interests of other silos, which are subscriptions to single variables on behalf of devices
+// (interest.go). A silo opens a subscription with its first opSubscription, adds a variable with opMissingChanges or a prefix with
+// opPrefix, and then polls with opSubscription. The committer passes each novelty (the part of a delta that was new to the state) to
+// subscriber.notify, which queues it. If a novelty is too large or the queue is full, the interest in that variable ends, and the
+// silo is informed. A subscriber that stops polling expires.
 //
 // In these requests, request.version is the subscriber's id, and request.from is the serial of an interest. A later interest has
 // a higher serial. The body of a poll lists the interests that the silo has ended. Such a notice may arrive after a new interest
@@ -333,6 +334,7 @@ func (subs *subscribers) missingChanges(ctx context.Context, k *wire.VariableKin
 		*c.Summary = summaryOf(o)
 	}
 	if c.Summary == nil || c.Summary.Hash != c.Hash {
+		// Pieces computes the changes that the digest lacks, in chunks.
 		all, err = o.Pieces(c.Digest, chunkBytes)
 	}
 	v.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 // ledger, so no caller waits for the local store. Position 0 marks deltas that are not from the ledger.
 //
 // ApplyAt first lets unlogged.deferDeltas take the deltas whose join can be postponed (ledger_unlogged.go), and queues the
-// others. It omits the deltas of variables that this silo does not hold, and reports that to the state machine (unlogged.omit),
+// others. It omits the deltas of variables that this silo does not hold, and reports that to the replication state machine (unlogged.omit),
 // so that other replicas do not assume that they were applied here. In some cases it keeps such a delta anyway, and hands it over
 // later: see keepsForOthers.
 
@@ -29,9 +29,10 @@ func (h *Host) Apply(deltas []Delta) error { return h.apply(0, 0, 0, deltas) }
 // the bytes of the deltas, but not the slice.
 func (h *Host) ApplyAt(pos uint64, deltas []Delta) error { return h.apply(pos, pos, h.Mark(), deltas) }
 
-// ApplyOwed is like [Host.ApplyAt], for the deltas that a snapshot of the ledger still retains for the silos, if that ledger has
-// a view marker (see ledger_marks.go). The view markers of the individual deltas are unknown, so the silo keeps all of them. They
-// are from the entries between first and pos. Call [Host.ApplyMark] with the snapshot's view marker afterwards.
+// ApplyOwed is like [Host.ApplyAt], for the deltas that a snapshot of the ledger still retains for the silos, if that ledger has a
+// view marker, which is an entry with the number of a view (see ledger_marks.go). The view markers of the individual deltas are
+// unknown, so the silo keeps all of them. They are from the entries between first and pos. Call [Host.ApplyMark] with the snapshot's
+// view marker afterwards.
 func (h *Host) ApplyOwed(first, pos uint64, deltas []Delta) error {
 	return h.apply(first, pos, unknownViewMarker, deltas)
 }

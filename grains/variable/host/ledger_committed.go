@@ -17,9 +17,10 @@ import (
 // global variable with a session or a level, exports to other regions, and the fetches of devices in a cluster with groups.
 // Listings of keys check mayLackCommits instead.
 //
-// Each replica of an epoch applies all commits of that epoch, even after a crash, so it suffices to pull from one replica of each
-// epoch in the history. Usually this silo is such a replica, or its collector has fetched from one, and then no other silo is
-// asked. The exception is a replica that has left gracefully: see hasCommitsOf.
+// Each replica of an epoch (a sequence of views with the same storage silos: see doc.go) applies all commits of that epoch, even
+// after a crash, so it suffices to pull from one replica of each epoch in the history (level_history.go). Usually this silo is such a
+// replica, or has already fetched from one in the background (level_collector.go), and then no other silo is asked. The exception is
+// a replica that has left gracefully: see hasCommitsOf.
 
 // fetchCommitted ensures that the local state includes all commits that this silo has applied. The error is a
 // wire.ErrNotExecuted.
@@ -77,8 +78,8 @@ func (t target) hasCommits(pulledFrom []view.SiloID, completeBefore uint64, stor
 
 // hasCommitsOf reports whether this silo has fetched from a store that has all commits to a variable of an earlier epoch, which
 // is given by its index in the history. If the replicas that it has fetched from may have been released by the ledger (see
-// mayBeReleased), it must also have fetched from the first active silo of that time (ledger_marks.go). That silo can be any
-// storage silo.
+// mayBeReleased), it must also have fetched from the first active silo of that time (ledger_marks.go). That silo can be any storage
+// silo (view.Table.Keepers).
 func (t target) hasCommitsOf(index int, pulledFrom []view.SiloID) bool {
 	h := t.placement.history
 	last := h.epochs[index].last
@@ -171,14 +172,15 @@ func (h *history) hasSeenJoin(silo view.Member) bool {
 	return h.complete && !wasMember && slices.ContainsFunc(h.epochs[1:], hasSilo)
 }
 
-// observesPast reports whether the effect of an operation depends on earlier commits. The effect of an addition to a
+// dependsOnEarlierCommits reports whether the effect of an operation depends on earlier commits. The effect of an addition to a
 // counter or a set does not, so additions keep working while all earlier replicas are down.
-func observesPast(l wire.Lattice, op []byte) bool {
+func dependsOnEarlierCommits(l wire.Lattice, op []byte) bool {
 	lattice, ok := l.(wire.LateLattice)
 	if !ok {
 		return false
 	}
 
+	// A dry run of the operation returns wire.ErrMissed if it reads the changes of earlier transactions.
 	_, _, err := lattice.EffectAfter(dryRunActor, nil, op, unknownPast{})
 	return errors.Is(err, wire.ErrMissed)
 }

@@ -163,6 +163,8 @@ func (h *Host) requirePosition(ctx context.Context, t target, position uint64) e
 	}
 
 	t.placement = h.placement.Load() // it may have changed during the wait
+
+	// Unless this silo has the writes of all earlier replicas, it must fetch the commits from before it became a replica.
 	if t.canIgnoreEarlierEpochs() {
 		return nil
 	}
@@ -217,6 +219,7 @@ func dependsOnState(k *wire.VariableKind, op []byte) bool {
 		return true
 	}
 
+	// A dry run of the operation fails if it reads the changes of earlier transactions.
 	_, _, err := lattice.EffectAfter(dryRunActor, nil, op, unknownPast{})
 
 	return err != nil
@@ -245,6 +248,7 @@ func (h *Host) afterCause(ctx context.Context, id wire.ID, cause *wire.Cause, at
 		deadline, hasDeadline := ctx.Deadline()
 		isOutOfTime := time.Since(start) >= causeTimeout || hasDeadline && time.Until(deadline) < 2*lagTimeout
 		if isOutOfTime || !backoff.Sleep(ctx, delay) {
+			// wire.NoCause is the text that begins such an error. WithoutFate removes the outcome (not executed, or unknown) from err's text.
 			return &wire.CallError{To: id, Cause: wire.ErrNotExecuted, Detail: wire.NoCause + wire.WithoutFate(err.Error()), Ended: ctx.Err()}
 		}
 	}

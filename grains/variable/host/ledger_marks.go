@@ -13,15 +13,15 @@ import (
 // the ledger.
 //
 // A silo keeps a delta if, in any view from the delta's view marker to its own view, it is a replica of the variable or the first
-// active silo in the variable's ranking. If it does not know all of those views, it keeps the delta regardless. The first active
-// silo of the marker's view therefore always keeps the delta. That silo applies a later view marker before its last handover, and
-// the delta precedes that view marker.
+// active silo in the variable's ranking, which is the order in which silos are chosen as its replicas. If it does not know all of
+// those views, it keeps the delta regardless. The first active silo of the marker's view therefore always keeps the delta. That silo
+// applies a later view marker before its last handover, and the delta precedes that view marker.
 
-// maxSubEpochs bounds the sub-epochs that a placement remembers. A silo whose ledger lags by more sub-epochs keeps all deltas
+// maxSubEpochs bounds the sub-epochs (see subEpoch) that a placement remembers. A silo whose ledger lags by more sub-epochs keeps all deltas
 // until it catches up.
 const maxSubEpochs = 16
 
-// subEpoch is a run of consecutive views with the same storage silos, in the same states. It is immutable.
+// subEpoch is a run of consecutive views with the same storage silos (view.Table.Keepers: see doc.go), in the same states. It is immutable.
 type subEpoch struct {
 	view *view.Table // the first view of the sub-epoch
 	// afterGap is set if this silo has not seen the view that precedes the sub-epoch, which may have had any storage silos.

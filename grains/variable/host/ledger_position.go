@@ -22,7 +22,7 @@ type position struct {
 	upTo       atomic.Uint64 // the ledger has delivered all deltas up to this position
 	queued     atomic.Uint64 // the last entry of the ledger whose deltas were queued
 	joined     atomic.Uint64 // the last of those entries whose deltas are joined
-	viewMarker atomic.Uint64 // the last view marker among the entries; see ledger_marks.go
+	viewMarker atomic.Uint64 // the number of the last view that an entry has recorded; see ledger_marks.go
 
 	waiting atomic.Int32
 	mu      sync.Mutex

@@ -34,7 +34,8 @@ type unloggedDelta struct {
 	previous *unloggedDelta
 }
 
-// unlogged tracks the deltas of the ledger that are not in the store yet, and those that were not reported to the state machine yet.
+// unlogged tracks the deltas of the ledger that are not in the store yet, and those that were not reported to the replication state
+// machine yet.
 type unlogged struct {
 	cfg          *Config
 	placement    *placementPointer
@@ -143,6 +144,7 @@ func (u *unlogged) kindIfOnAllSilos(p *placement, id wire.ID) *wire.VariableKind
 // queues the rest, so the order is preserved. It runs on the ledger's goroutine.
 func (u *unlogged) deferDeltas(p *placement, deltas []Delta) (n int) {
 	// While earlier deltas of the ledger are queued (joined is below queued), these must not overtake them.
+	// JoinLate enables deferred joins.
 	if !tuning.Get().JoinLate || u.position.joined.Load() < u.position.queued.Load() || u.watchers.any() || !u.queue.isOpen() {
 		return 0
 	}
@@ -331,6 +333,8 @@ func (v *variable) lock() {
 func (v *variable) needsNoPreparation(op []byte) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
+	// Plain reports whether preparing would leave the operation unchanged, and its effect cannot fail.
 	o, ok := v.decoded.(interface{ Plain(op []byte) bool })
 	return ok && int(v.unjoined) <= tuning.Get().MostOverlooked && o.Plain(op)
 }

@@ -21,9 +21,10 @@ import (
 // Majority. guarantees.go calls both functions on the request's goroutine. exchange.go does the transfers: pullFrom fetches from one
 // silo, and syncTo sends to one silo.
 //
-// Majorities intersect only while the replicas stay the same. All silos of a quorum must therefore be in the coordinator's epoch,
-// and the coordinator starts again if that epoch ends. It also pulls from the replicas of earlier epochs, as far as its history
-// requires (level_history.go). That finds their writes, and ensures that no majority still believes an earlier epoch to be current.
+// Majorities intersect only while the replicas stay the same. All silos of a quorum must therefore be in the coordinator's epoch (a
+// sequence of views with the same storage silos: see doc.go), and the coordinator starts again if that epoch ends. It also pulls from
+// the replicas of earlier epochs, as far as its history requires (level_history.go). That finds their writes, and ensures that no
+// majority still believes an earlier epoch to be current.
 
 const (
 	// pullTimeout bounds the wait for other replicas before a read or a write.
@@ -291,7 +292,7 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, pulledFrom 
 
 // serveCompareHash answers opCompareHash, after waiting for the ledger position in the request. reply.more is set if the local hash
 // differs from the requester's. Above the level One, only a replica that has caught up answers, because the requester counts it
-// towards a quorum. serveCompareHash refuses a stamp whose state this store has lost.
+// towards a quorum. serveCompareHash refuses a session's stamp (session.go) that identifies a state which this store has lost.
 func (h *Host) serveCompareHash(ctx context.Context, t target, r request) (reply, error) {
 	if !h.position.await(ctx, r.applied) {
 		return reply{}, fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", h.cfg.Self, r.applied, wire.ErrNotExecuted)

@@ -11,11 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// After each change of the storage silos, the collector fetches from every store the changes to this silo's variables that are
-// missing here. It uses the same requests as a new replica (catchup.go), so a store answers only once it knows the current epoch.
-// From then on, that store is not counted towards any write of an earlier epoch. When all stores have answered, this silo has all
-// writes of earlier epochs, and drops those epochs from its history. A store that is down delays this until it returns or is
-// retired. Nothing waits for the collector: until it has finished, reads and writes with a level just ask more silos.
+// After each change of the storage silos, which begins a new epoch (see doc.go), the collector fetches from every store the changes
+// to this silo's variables that are missing here. It uses the same requests as a new replica (catchup.go), so a store answers only
+// once it knows the current epoch. From then on, that store is not counted towards any write of an earlier epoch. When all stores
+// have answered, this silo has all writes of earlier epochs, and drops those epochs from its history (level_history.go). A store that
+// is down delays this until it returns or is retired, which means that it has handed its variables over or was removed. Nothing waits
+// for the collector: until it has finished, reads and writes with a level just ask more silos.
 
 // maxCollectDelay is the longest time between two attempts to fetch from a store.
 const maxCollectDelay = time.Second
@@ -41,7 +42,7 @@ func (c *Config) storesWithData(v *view.Table) []view.Member {
 // run collects whenever earlier epochs cannot be ignored yet, until ctx ends.
 func (co *collector) run(ctx context.Context) {
 	for ctx.Err() == nil && !co.cfg.hooks.ignoreGuarantees.On() {
-		// Catching up has priority, because callers wait for it.
+		// Keeps reports whether this silo is a storage silo. Catching up has priority, because callers wait for it.
 		placement := co.placement.Load()
 		own, _ := memberOf(placement.view, placement.self)
 		if own.Incarnation == co.cfg.Incarnation && own.Keeps() && len(placement.placementChanges) == 0 && !placement.history.canIgnoreEarlierEpochs() {
@@ -51,7 +52,7 @@ func (co *collector) run(ctx context.Context) {
 
 		select {
 		case <-ctx.Done():
-		case <-co.placer.installed:
+		case <-co.placer.placementChanged:
 		}
 	}
 }
@@ -78,14 +79,14 @@ func (co *collector) collect(ctx context.Context, p *placement) {
 
 	sameStore := func(a, b view.Member) bool { return a.ID == b.ID }
 	for remaining := len(stores); remaining > 0; {
-		co.cfg.Views.Lull.Await(ctx.Done())
+		co.cfg.Views.Lull.Await(ctx.Done()) // pauses while a test skips idle time
 		select {
 		case <-ctx.Done():
 			return
 		case store := <-fetched:
 			remaining--
 			co.placer.noteCollected(store, currentEpoch, remaining == 0)
-		case <-co.placer.installed:
+		case <-co.placer.placementChanged:
 		case <-time.After(maxCollectDelay): // retiring a store creates no new view, so poll
 		}
 
@@ -113,7 +114,7 @@ func (co *collector) fetchFrom(ctx context.Context, store view.SiloID, e epoch) 
 			return false
 		}
 
-		co.cfg.Views.Lull.Await(ctx.Done())
+		co.cfg.Views.Lull.Await(ctx.Done()) // pauses while a test skips idle time
 	}
 }
 

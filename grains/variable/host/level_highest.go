@@ -21,6 +21,7 @@ func (h *Host) HighestLevel(id wire.ID) wire.Level {
 			continue
 		}
 
+		// The history lists the earlier placements (epochs) whose writes this silo may lack: see level_history.go.
 		wasReplica := func(e epoch) bool { return isReplica(e.last, k, id, m.ID) }
 		if isReplica(p.view, k, id, m.ID) || h.cfg.hasData(m) && (!p.history.complete || slices.ContainsFunc(p.history.epochs, wasReplica)) {
 			return wire.Majority

@@ -11,10 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A write at Majority is stored on a majority of the replicas of one epoch, and those silos keep their copies when they cease to
-// be replicas. The replicas of a later epoch may all lack the write, because the membership replaces silos that are down without
-// waiting for their data. A level therefore also needs a quorum of each earlier epoch (level.go), until the collector has fetched
-// the writes of those epochs (level_collector.go). The history lists the epochs that are still needed.
+// A write at Majority is stored on a majority of the replicas of one epoch (a sequence of views with the same storage silos: see
+// doc.go), and those silos keep their copies when they cease to be replicas. The replicas of a later epoch may all lack the write,
+// because the membership replaces silos that are down without waiting for their data. A level therefore also needs a quorum of each
+// earlier epoch (level.go), until the collector has fetched the writes of those epochs (level_collector.go). The history lists the
+// epochs that are still needed.
 
 // maxHistory limits the number of epochs in a history. A history only grows that long while a store stays unreachable.
 const maxHistory = 64
@@ -49,7 +50,7 @@ func (h *history) with(v *view.Table) *history {
 		return h
 	}
 
-	// A snapshot of the membership log skips views, which may have had any storage silos.
+	// A snapshot of the membership log skips views, which may have had any storage silos. SameKeepers compares those of two views.
 	skipped := v.Number > currentEpoch.last.Number+1
 	if !skipped && v.SameKeepers(currentEpoch.last) {
 		next.epochs = slices.Clone(h.epochs)
@@ -132,8 +133,8 @@ func (t target) hasEarlierWrites(level wire.Level, pulledFrom []view.SiloID, com
 	}
 
 	// The replicas of the epochs that the history does not list are unknown. Any store may have the only copy of a write, because
-	// it was the only silo, or because the other silo with a copy has handed over to it. Retired stores count too, because they
-	// may have handed over to a store after the collector fetched from it.
+	// it was the only silo, or because the other silo with a copy has handed over to it. Retired stores (Config.Retired) count too,
+	// because they may have handed over to a store after the collector fetched from it.
 	return t.countNotPulled(t.placement.view.Members, pulledFrom, epochs[0].first) == 0
 }
 
@@ -177,6 +178,7 @@ func decodeHistory(b []byte) (*history, error) {
 					}
 				}
 
+				// view.Frozen builds a static view from a list of members.
 				return view.Frozen(number, nil, members...), err
 			})
 

@@ -10,9 +10,9 @@ import (
 )
 
 // A listing enumerates the keys or hashes of the variables of one kind. Listings are used by Family.Keys, catching up, the
-// handover and audits. A listing merges two sorted sources, the variables in memory and the stubs of unloaded ones
-// (table_stubs.go), so it reads nothing from the store. Other nodes receive a listing in pages, and each request carries the last
-// key that was received.
+// handover and audits. A listing merges two sorted sources, the variables in memory and the summaries (stubs) of those that were
+// evicted from memory (table_stubs.go), so it reads nothing from the store. Other nodes receive a listing in pages, and each request
+// carries the last key that was received.
 
 // listingSpec selects the variables of a kind that a listing includes, and whether it has only their keys or also their hashes.
 type listingSpec struct {
@@ -42,10 +42,10 @@ type lister struct {
 }
 
 // filterHeld returns a filter that accepts the variables of a kind that this silo currently holds, or nil if it holds all. The
-// filter rejects copies from a time when the silo followed the kind, because those are no longer kept up to date.
+// filter rejects copies from a time when the silo followed the kind (follow.go), because those are no longer kept up to date.
 func (ls *lister) filterHeld(k *wire.VariableKind, kind string) func(wire.ID) bool {
 	placement := ls.placement.Load()
-	if placement.keepsAll(ls.cfg.Self, k, kind) {
+	if placement.isReplicaOfAll(ls.cfg.Self, k, kind) {
 		return nil
 	}
 	return func(id wire.ID) bool { return placement.holds(k, id) }
@@ -65,6 +65,7 @@ func (ls *lister) restrictToHeld(l listingSpec, k *wire.VariableKind, kind strin
 	before := ls.handover.handedOver.Load()
 	anyLeaving := placement.view != nil && slices.ContainsFunc(placement.view.Members, func(m view.Member) bool { return m.State == view.Leaving })
 
+	// isStandby reports whether this silo keeps a variable in place of replicas that are not active.
 	l.include = func(id wire.ID) bool {
 		return filter(id) || isReplica(before, k, id, ls.cfg.Self) || anyLeaving && placement.isStandby(id)
 	}

@@ -20,9 +20,9 @@ const (
 	opMutate        = 1
 	opPrepare       = 2
 	opRead          = 3
-	opKeys          = 4 // a page of the keys after request.key
-	opHashes        = 5 // like opKeys, with hashes
-	opFollowing     = 6
+	opKeys          = 4  // a page of the keys after request.key
+	opHashes        = 5  // like opKeys, with hashes
+	opFollowing     = 6  // announces the variables of which a silo keeps extra copies: see follow.go
 	opDigest        = 7  // the digest of a variable, for a silo that hands it over: see handover.go
 	opSendDelta     = 8  // carries the delta that the digest lacks: see handover.go
 	opAllHashes     = 9  // a page of the hashes of all variables here, for a new replica: see catchup.go
@@ -37,11 +37,11 @@ const (
 
 	opCompareHash    = 14 // whether another replica has a different state: see level.go
 	opDiffer         = 15 // which of the given variables have different hashes: see exchange.go
-	opConfirmStamps  = 16 // confirms that the receiver has the states of a range of stamps: see session.go
+	opConfirmStamps  = 16 // confirms that the receiver has the states that a range of session stamps identifies: see session.go
 	opBorrow         = 17 // asks for rights to a bounded counter: see rights.go
-	opPollChanges    = 18 // the novelties after a position in a watch buffer: see watch_buffer.go
+	opPollChanges    = 18 // the changes to a watched variable after a cursor: see watch_buffer.go
 	opMissingChanges = 19 // the changes that a device's state lacks: see subscribers.serveMissingChanges for the fields
-	opSubscription   = 20 // opens a subscription to novelties, or polls it: see interest_subscriber.go
+	opSubscription   = 20 // opens a subscription to changes, or polls it: see interest_subscriber.go
 
 	opAudit    = 21 // which of the given variables have different checksums: see audit.go
 	opAuditOne = 22 // the delta that a digest lacks, and the Summary of the state: see audit.go
@@ -74,7 +74,7 @@ type request struct {
 	body        []byte   `pb:"4"` // an operation, a delta or a digest
 	incarnation uint64   `pb:"5"` // for opFollowing
 	kinds       []string `pb:"6,limit=maxFollowed,roomy"`
-	resumed     bool     `pb:"7"`
+	resumed     bool     `pb:"7"`  // usually marks every request of a series except the first
 	before      uint64   `pb:"8"`  // for opAllHashes and opSinceMany: the number of the last view before the change
 	after       uint64   `pb:"9"`  // the number of the first view after the change; for a level, see viewRange
 	pages       bool     `pb:"11"` // for opRead: the reply may be one page of the state

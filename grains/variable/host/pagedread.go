@@ -190,8 +190,8 @@ func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, e
 }
 
 // read calls use with a copy of the object at the nearest replica, or has that replica answer the partial read that ctx carries. The
-// replica must have the states of the stamps in minStamps. If ctx has a cursor (wire.Tail), read waits for novelties instead: see
-// watch_buffer.go.
+// replica must have the states that minStamps identify (see session.go). If ctx has a cursor (wire.Tail), read waits for the next
+// changes instead: see watch_buffer.go.
 func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness,
 	use func(wire.Object), self view.SiloID, minStamps ...wire.Stamp) (appliedPos uint64, err error) {
 	consistency := wire.ConsistencyOf(ctx)

@@ -10,12 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// placement describes which silos keep which variables, as far as this silo knows from the view and from what silos follow. It is
-// immutable. The placer creates a new placement for each change.
+// placement describes which silos keep which variables, as far as this silo knows from the view and from the extra copies that silos
+// follow (follow.go). It is immutable. The placer creates a new placement for each change.
 type placement struct {
 	self        view.SiloID
 	view        *view.Table               // nil before the first view
-	since       uint64                    // the number of the first view that had the current storage silos
+	since       uint64                    // the number of the first view that had the current storage silos (see doc.go)
 	epochs      []epoch                   // the earlier sets of storage silos, oldest first; for sessions
 	follows     following                 // what this silo follows
 	peerFollows map[view.SiloID]following // what the other silos follow
@@ -25,8 +25,8 @@ type placement struct {
 
 	placementChanges []*placementChange // the changes with which this silo has yet to catch up: see catchup_new_replica.go
 	replacedViews    []replacedView     // oldest first
-	subEpochs        subEpochs          // for the view markers of the ledger: see ledger_marks.go
-	history          *history           // the epochs that levels still need; ahead of view while the membership log is replayed
+	subEpochs        subEpochs          // for deciding which deltas of the ledger to keep: see ledger_marks.go
+	history          *history           // the earlier storage silos that levels still need; ahead of view while the membership log is replayed
 }
 
 // inEpoch reports whether e is the current epoch of the history.
@@ -65,7 +65,8 @@ func (p *placement) heldRecently(k *wire.VariableKind, id wire.ID) bool {
 
 // isStandby reports whether this silo must keep the ledger's deltas for a variable of which it is not a replica, because no
 // replica is active. The replicas may never apply the deltas, because they are leaving or down, or because a new cluster has none
-// yet. The first active silo in the variable's ranking then keeps them, or every silo if none is active.
+// yet. The first active silo in the variable's ranking (the order in which silos are chosen as replicas) then keeps them, or every
+// silo if none is active.
 func (p *placement) isStandby(id wire.ID) bool {
 	isActive := func(m view.Member) bool { return m.State == view.Active }
 	if !slices.ContainsFunc(p.view.Members, isActive) {
@@ -95,9 +96,9 @@ func (p *placement) accepts(k *wire.VariableKind, id wire.ID) bool {
 	return p.holds(k, id) || slices.ContainsFunc(p.placementChanges, func(pc *placementChange) bool { return isReplica(pc.to, k, id, p.self) })
 }
 
-// keepsAll reports whether a silo is a replica of all variables of a kind, as all other storage silos are. Following the kind then
-// changes nothing for it.
-func (p *placement) keepsAll(silo view.SiloID, k *wire.VariableKind, kind string) bool {
+// isReplicaOfAll reports whether a silo is a replica of all variables of a kind, as all other storage silos (Keepers) are. Following
+// the kind then changes nothing for it.
+func (p *placement) isReplicaOfAll(silo view.SiloID, k *wire.VariableKind, kind string) bool {
 	m, _ := memberOf(p.view, silo)
 	return m.Keeps() && len(p.view.Replicas(wire.NewID(kind, ""), k.Replicas)) == len(p.view.Keepers())
 }

@@ -16,9 +16,9 @@ import (
 )
 
 // The placement (placement.go) describes which silos keep which variables, and only the placer replaces it. onView is called with
-// each view of the membership. It works out what this silo has to fetch, and wakes the parts that react to a change: the state
-// machine, the catchUp, the handover and the announcer. Reads and writes on this silo go through runAtNearest, which runs on the
-// caller's goroutine and chooses between this replica and another.
+// each view of the membership. It works out what this silo has to fetch, and wakes the parts that react to a change: the replication
+// state machine, the catchUp, the handover and the announcer. Reads and writes on this silo go through runAtNearest, which runs on
+// the caller's goroutine and chooses between this replica and another.
 
 // placer computes the placement from the views of the membership. It also decides whether this silo serves a variable. It changes
 // the placement under replicator.mu, so that the placement stays the same during a step of the state machine.
@@ -30,13 +30,13 @@ type placer struct {
 	fence      *fence
 
 	placement    *placementPointer
-	caughtUpView *view.Table // the storage silos when this silo had last caught up; guarded by replicator.mu
+	caughtUpView *view.Table // the storage silos (see doc.go) when this silo had last caught up; guarded by replicator.mu
 
 	handoverDue         signal       // to the handover: there may be something to hand over
 	announce            signal       // to the announcer: there may be something to announce
 	storageSilosChanged signal       // to the catchUp: there may be something to fetch
-	installed           signal       // to the collector: there is a new placement
-	wanted              chan wire.ID // to the catchUp: a variable that a caller waits for; capacity maxWanted
+	placementChanged    signal       // to the collector: there is a new placement
+	fetchRequests       chan wire.ID // to the catchUp: a variable that a caller waits for; capacity maxFetchRequests
 }
 
 // onView handles a new view. It ignores a view that it has already seen.
@@ -87,7 +87,7 @@ func (pl *placer) onView(v *view.Table) {
 	pl.install(&next)
 
 	if storageSilosDiffer {
-		pl.replicator.step(replica.Replaced{})
+		pl.replicator.step(replica.Replaced{}) // reports that the placement has changed
 	}
 
 	// The handover waits for this silo and for the receivers to be active, so it also depends on the states of the storage silos.
@@ -134,7 +134,7 @@ func (pl *placer) install(next *placement) {
 	}
 
 	pl.placement.Store(next)
-	pl.installed.raise()
+	pl.placementChanged.raise()
 	if len(next.placementChanges) > 0 {
 		pl.storageSilosChanged.raise()
 		return
@@ -188,7 +188,8 @@ func (pl *placer) placementFor(k *wire.VariableKind, id wire.ID) *placement {
 
 // checkServes returns an error if this silo does not serve a variable.
 func (pl *placer) checkServes(t target) error {
-	// A frozen silo may have left. Its refusal makes the caller retry, by which time the caller has the new view.
+	// A frozen silo (one in the last phase of leaving: see departure.go) may have left. Its refusal makes the caller retry, by which
+	// time the caller has the new view.
 	if !isReplica(t.placement.view, t.kind, t.id, pl.cfg.Self) && !pl.queue.frozen.Load() {
 		return fmt.Errorf("variable %v: silo %s is not a replica of it: %w", t.id, pl.cfg.Self, wire.ErrNotExecuted)
 	}
@@ -220,7 +221,7 @@ func (pl *placer) checkReady(p *placement, k *wire.VariableKind, id wire.ID) err
 // requestFetch asks the catchUp to fetch a variable immediately.
 func (pl *placer) requestFetch(id wire.ID) {
 	select {
-	case pl.wanted <- id:
+	case pl.fetchRequests <- id:
 	default: // the channel is full, and the caller will retry
 	}
 }
@@ -237,7 +238,7 @@ func (pl *placer) runAtChosen(ctx context.Context, k *wire.VariableKind, id wire
 // runAtNearest calls local if this silo is a replica that has caught up. It calls remote otherwise, or if local did not execute
 // the operation. It retries while replicas refuse because they are new.
 func (pl *placer) runAtNearest(ctx context.Context, k *wire.VariableKind, id wire.ID, local func(*placement) error, remote func() error) error {
-	return retryWhileNew(ctx, func() error {
+	return retryWhileMoving(ctx, func() error {
 		current := pl.placementFor(k, id)
 		var localErr error
 		if isReplica(current.view, k, id, pl.cfg.Self) {

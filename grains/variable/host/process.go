@@ -117,7 +117,8 @@ func liveMembers(silos []view.Member) []view.Member {
 	return slices.DeleteFunc(slices.Clone(silos), func(m view.Member) bool { return !m.Alive() })
 }
 
-// isOrWasReplica reports whether a silo is a replica of the variable, or was one in an epoch of the history.
+// isOrWasReplica reports whether a silo is a replica of the variable, or was one in an earlier placement that still matters
+// (level_history.go).
 func (t target) isOrWasReplica(silo view.SiloID) bool {
 	wasReplica := func(e epoch) bool { return isReplica(e.last, t.kind, t.id, silo) }
 
@@ -157,8 +158,8 @@ func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d gua
 	return appliedPos, true, nil
 }
 
-// keysForProcess returns the keys of a family for a process whose silo follows it. listed has the keys that any silo has. A
-// lagging silo may list a key that was emptied, so the result comes from this silo's copies, after they have caught up.
+// keysForProcess returns the keys of a family for a process whose silo keeps copies of it (follow.go). listed has the keys that any
+// silo has. A lagging silo may list a key that was emptied, so the result comes from this silo's copies, after they have caught up.
 func (h *Host) keysForProcess(ctx context.Context, family string, listed []string, catchUp wire.Level) ([]string, error) {
 	if catchUp == wire.All && h.cfg.Views.Current().IsRestarting() {
 		return nil, fmt.Errorf("keys of %s: %w: %w", family, errRestarting, wire.ErrNotExecuted)
@@ -198,6 +199,8 @@ func (h *Host) AwaitSpread(ctx context.Context) error {
 	rep := h.replicator
 
 	rep.mu.Lock()
+
+	// A replica.Mark is the current end of the stream of changes to one peer.
 	var sendPositions []replica.Mark
 	for node := range rep.peers {
 		sendPositions = append(sendPositions, rep.machine.Mark(node))

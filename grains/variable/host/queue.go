@@ -26,8 +26,8 @@ const (
 // It has two ordered lists: bulk for the deltas that other replicas send, and entries for the rest. Each batch takes from both,
 // so that a client's write does not wait behind thousands of fetched variables. Its lock is a leaf.
 type queue struct {
-	// joining is replicator.mu. A goroutine that joins a delta of another replica holds it until that delta is queued.
-	joining sync.Locker
+	// joinLock is replicator.mu. A goroutine that joins a delta of another replica holds it until that delta is queued.
+	joinLock sync.Locker
 
 	mu        sync.Mutex
 	changed   sync.Cond
@@ -52,12 +52,12 @@ type entry struct {
 	packed       summary    // the summary of delta as a state, if it may stay encoded: see variable_packed.go
 	localMeta    []byte     // the variable's new replica-local metadata, or nil if it is unchanged
 	receipt      string     // the idempotency id of the write, or ""
-	noveltySeq   uint64     // the state machine's number for a novelty that it has already joined; if 0, the delta is joined once it is durable
+	noveltySeq   uint64     // the replica.Machine's number for a delta that it has already joined; if 0, the delta is joined once it is durable
 	noRelay      bool       // other replicas are assumed to have the delta, so it is not sent to them; comparisons repair any that do not
 	isLocalWrite bool       // the write originates here, so no other replica and no ledger has it
 	fromLedger   bool       // the delta is from the ledger, which the other replicas apply too
 	noSync       bool       // the entry needs no fsync of its own: see committer.write
-	flush        bool       // the unlogged deltas must be written with this entry
+	flush        bool       // the ledger's unlogged (not yet stored) deltas must be written with this entry
 	wasUnlogged  bool       // the delta was unlogged, so it is already visible and watchers were notified
 	storageSilos []byte     // the record for storageSilosKey, or nil if it is unchanged
 	history      []byte     // the record for historyKey, or nil if it is unchanged
@@ -72,7 +72,7 @@ type entry struct {
 
 	staysUnlogged bool   // the delta is joined, but not written yet: see ledger_unlogged.go
 	seq           uint64 // the sequence number in the variable's log
-	novelty       []byte
+	novelty       []byte // the part of delta that was new to the state
 	err           error
 }
 
@@ -197,8 +197,8 @@ func (q *queue) isIdle() bool {
 // putBulkBarrier queues a barrier behind all deltas of other replicas that are visible so far. A delta becomes visible before it is
 // queued, so putBulkBarrier first waits for any running step of the state machine. The caller must not hold replicator.mu.
 func (q *queue) putBulkBarrier() (*entry, error) {
-	q.joining.Lock()
-	defer q.joining.Unlock()
+	q.joinLock.Lock()
+	defer q.joinLock.Unlock()
 	e := &entry{done: make(chan error, 1), bulk: true}
 	return e, q.put(e, false)
 }

@@ -11,7 +11,7 @@ import (
 
 // Read calls use with the variable's object if this silo is a replica, and otherwise with a copy of the nearest replica's object.
 // use must not retain or change the object, or call the host, because the variable is locked during the call. If no replica is
-// reachable, a process (wire.Consistency.Followed) reads the copy that this silo keeps as a follower, however old that copy is.
+// reachable, a process (wire.Consistency.Followed) reads the copy that this silo keeps as a follower (follow.go), however old that copy is.
 // Other callers get an error.
 func (h *Host) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	_, err := h.ReadAt(ctx, id, 0, use)
@@ -28,7 +28,7 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 
 	err = h.afterCause(ctx, id, causeOf(ctx), func(cause uint64) error {
 		return h.remote.ensureFresh(ctx, id, h.cfg.Self, cause, func(f freshness) (err error) {
-			appliedPos, err = h.readOnce(ctx, k, id, after, f, use)
+			appliedPos, err = h.attemptRead(ctx, k, id, after, f, use)
 			return err
 		})
 	})
@@ -46,15 +46,15 @@ func (h *Host) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use
 	}
 
 	err = h.remote.require(ctx, id, h.cfg.Self, position, func(f freshness) (err error) {
-		appliedPos, err = h.readOnce(ctx, k, id, position, f, use)
+		appliedPos, err = h.attemptRead(ctx, k, id, position, f, use)
 		return err
 	})
 
 	return appliedPos, err
 }
 
-// readOnce is one attempt of ReadAt.
-func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, after uint64, f freshness, use func(wire.Object)) (pos uint64, err error) {
+// attemptRead is one attempt of ReadAt.
+func (h *Host) attemptRead(ctx context.Context, k *wire.VariableKind, id wire.ID, after uint64, f freshness, use func(wire.Object)) (pos uint64, err error) {
 	consistency := wire.ConsistencyOf(ctx)
 	d, err := guaranteesOf(consistency, id)
 	if err != nil {
@@ -76,7 +76,7 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 			return err
 		}
 
-		// A cursor (wire.Tail, see watch_buffer.go) turns the read into a wait for the next novelties. advanceCursor calls read
+		// A cursor (wire.Tail, see watch_buffer.go) turns the read into a wait for the next changes. advanceCursor calls read
 		// only if the watch buffer lacks the cursor's position.
 		if consistency.Tail == nil {
 			return read()
@@ -147,10 +147,10 @@ func (h *Host) readHere(k *wire.VariableKind, id wire.ID, use func(wire.Object))
 	return nil
 }
 
-// followedStamp returns the stamp of the local copy, if a read must include every change of which local watchers were notified
-// (wire.Consistency.Followed). The replica that answers may not be the one that sent the last change. If its hash differs, the
-// stamp makes it fetch from this silo first. The stamp carries the current view, because a restored cluster would otherwise
-// mistake it for a stamp from before the restore.
+// followedStamp returns a stamp (see session.go) that identifies the state of the local copy, if a read must include every change of
+// which local watchers were notified (wire.Consistency.Followed). The replica that answers may not be the one that sent the last
+// change. If its hash differs, the stamp makes it fetch from this silo first. The stamp carries the current view, because a restored
+// cluster would otherwise mistake it for a stamp from before the restore.
 func (h *Host) followedStamp(consistency wire.Consistency, id wire.ID) []wire.Stamp {
 	if !consistency.Followed || h.table.hasHash(id, 0) {
 		return nil

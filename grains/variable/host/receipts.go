@@ -19,8 +19,8 @@ import (
 
 // A caller that may retry a write (variable.Once) gives it an idempotency id, and sends every attempt to the same replica.
 // guarantees.once is that id, and guarantees.again marks every attempt except the first. The replica serves one attempt per id at a
-// time (acquire). It logs a receipt for the id in the same batch as the write, so a crash keeps both or neither. It skips any
-// write whose receipt is already queued or stored.
+// time (acquire). It logs a receipt, which is a record of the id, in the same batch as the write, so a crash keeps both or neither.
+// It skips any write whose receipt is already queued or stored.
 //
 // Receipts are stored by generation, which is a numbered period of time, and the last two generations are kept. A generation ends
 // after the silo has run for generationLength, so neither a restart nor a wrong clock shortens it. Each receipt has that running
@@ -142,8 +142,8 @@ func (s *store) loadReceipts(r *receipts) error {
 	return nil
 }
 
-// refusalOf returns the name of the receipt for the refusal of a write. It is longer than any id.
-func refusalOf(id string) string { return id + strings.Repeat("!", maxReceipt+1) }
+// refusalReceiptID returns the name of the receipt for the refusal of a write. It is longer than any id.
+func refusalReceiptID(id string) string { return id + strings.Repeat("!", maxReceipt+1) }
 
 // mutateOnce is like mutate, for a write that may have an id. The caller has called receipts.acquire for the id. Once a retry has
 // been refused for lack of rights, all further attempts are refused too.
@@ -157,7 +157,7 @@ func (rm *rightsManager) mutateOnce(ctx context.Context, t target, op []byte, d 
 		return rm.mutate(ctx, t, op, d.once)
 	}
 
-	refused, err := rm.writer.hasReceipt(refusalOf(d.once))
+	refused, err := rm.writer.hasReceipt(refusalReceiptID(d.once))
 	switch {
 	case err != nil:
 		return nil, err
@@ -181,7 +181,7 @@ func (rm *rightsManager) mutateOnce(ctx context.Context, t target, op []byte, d 
 
 // logRefusal stores the receipt of a refusal, and waits until it is durable.
 func (w *writer) logRefusal(ctx context.Context, id string) error {
-	e := &entry{receipt: refusalOf(id), done: make(chan error, 1)}
+	e := &entry{receipt: refusalReceiptID(id), done: make(chan error, 1)}
 	w.receipts.markQueued(e.receipt)
 	if err := w.queue.put(e, false); err != nil {
 		w.receipts.unmarkQueued(e.receipt)

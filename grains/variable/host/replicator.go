@@ -29,8 +29,8 @@ const (
 )
 
 // replicator drives the replica.Machine, which keeps the local variables equal to those of the other silos. It feeds the state
-// machine with messages, durable writes and ticks, and carries out its effects by sending messages and queueing received
-// novelties.
+// machine with messages, durable writes and ticks, and carries out its effects by sending messages and queueing received novelties,
+// which are the parts of deltas that were new to the local state.
 type replicator struct {
 	cfg          *Config
 	lifetime     *lifetime
@@ -59,6 +59,8 @@ type replicator struct {
 func (rep *replicator) init() {
 	cfg := rep.cfg
 	maxDelta := rep.cfg.Limit - messageOverhead
+
+	// Lull.Now is the current time, except that it stands still while a test skips idle time.
 	rep.start = cfg.Views.Lull.Now()
 	rep.peers = map[machine.NodeID]*peer{}
 	rep.reported = map[report]bool{}
@@ -253,8 +255,9 @@ func (rep *replicator) deliver(p *peer) {
 			return
 		}
 
+		// Repair marks the messages that compare and transfer states. Stateless marks those that carry no state or delta.
 		switch message := m.Message; {
-		case !rep.dependencies.isTrusted(): // an unverified host sends nothing
+		case !rep.dependencies.isTrusted(): // the directory may be an outdated copy, so nothing is sent yet
 		case m.Repair && m.Stateless:
 			_ = rep.cfg.Repairs.Notify(p.silo, rep.dependencies.withSeenOfBothEnds(message, p.silo))
 		case m.Repair || len(message) > rep.cfg.Limit:
@@ -331,7 +334,8 @@ func (rep *replicator) onBatch(batch []*entry) []change {
 
 			// replica.Local sends the novelty to the other replicas, with three exceptions. A novelty that is too large came from
 			// Apply, which the other replicas call too. With noRelay, they already have it. With noSync, it is a delta of the
-			// ledger that all silos apply, which tick reports as replica.Applied.
+			// ledger that all silos apply, which tick reports as replica.Applied. Spare marks a novelty that the peers usually get
+			// from the ledger too.
 			if len(e.novelty) <= rep.cfg.Limit-messageOverhead && !e.noRelay && !e.noSync {
 				rep.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.fromLedger})
 			}
@@ -426,7 +430,7 @@ func (rep *replicator) forgetDeleted(ids []wire.ID) {
 		rep.step(replica.Evicted{Key: id})
 	}
 
-	rep.step(replica.Replaced{})
+	rep.step(replica.Replaced{}) // reports that the placement has changed
 }
 
 // count returns how many variables the state machine knows.

@@ -16,7 +16,7 @@ import (
 // memory than the state itself. An interrupted transfer resumes where it stopped, because the receiver's digest describes what it
 // already has.
 //
-// A transfer begins when the state machine emits replica.Large, or when a silo requests a delta that is too large (serveSince). A
+// A transfer begins when the replication state machine emits replica.Large, or when a silo requests a delta that is too large (serveSince). A
 // silo receives one variable at a time. peer.transfers, which replicator.mu guards, lists the pending variables, and the first of
 // them is being sent. A goroutine runs for the peer while that list is not empty.
 

@@ -193,6 +193,7 @@ func (rm *rightsManager) lend(ctx context.Context, from view.SiloID, t target, r
 	}
 
 	for own, _ := rm.rights(l, t.id); own > 0; {
+		// Gift returns the operation that transfers rights to the borrower.
 		op, err := l.Gift(r.actor, min(own, max(r.amount, own/2)))
 		if err == nil {
 			_, err = rm.writer.mutate(ctx, t, op, "")

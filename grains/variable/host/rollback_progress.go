@@ -16,7 +16,7 @@ import (
 // A store is rolled back if its silo starts from an outdated copy of the directory. Writes outside of transactions leave no trace
 // in the ledger, so the ledger cannot detect that. A store therefore counts its fsyncs, writes the count in the same batch, and
 // keeps the last count of each incarnation. An incarnation and a count of fsyncs form a
-// Progress, which permanently identifies one state of the store. Session tokens (as stamps) and devices carry such identifiers.
+// Progress, which permanently identifies one state of the store. Devices and the entries of session tokens (stamps) carry such identifiers.
 // When one is presented again, hasLost reports whether the store no longer has that state.
 
 // Progress identifies a state of a store. Run is an incarnation, and Position the count of its fsyncs.
@@ -47,7 +47,7 @@ type progress struct {
 	earlier   []Progress // oldest first
 	key       []byte     // the store key of this incarnation
 	syncCount atomic.Uint64
-	received  atomic.Int64 // the number of novelties from other replicas that are visible, but not durable yet
+	received  atomic.Int64 // the number of changes from other replicas that are visible, but not durable yet
 }
 
 // beginIncarnation reads the earlier incarnations into p, and adds a new one.
@@ -98,17 +98,18 @@ func (pr *progress) now() Progress {
 	return Progress{uint64(nodeOf(pr.cfg.Self)), pr.cfg.Incarnation, pr.syncCount.Load()}
 }
 
-// noteReceived counts a novelty from another replica that is joined, but not durable yet.
+// noteReceived counts a change from another replica that is joined, but not durable yet.
 func (pr *progress) noteReceived() { pr.received.Add(1) }
 
-// noteLogged records that such a novelty has become durable.
+// noteLogged records that such a change has become durable.
 func (pr *progress) noteLogged() { pr.received.Add(-1) }
 
 // awaitVisible returns a Progress that includes everything that has been visible at this replica so far, except for changes of
-// the ledger. Novelties from other replicas are visible before they are durable, so it waits for them.
+// the ledger. Changes from other replicas are visible before they are durable, so it waits for them.
 func (pr *progress) awaitVisible(ctx context.Context) (_ Progress, err error) {
 	if pr.received.Load() > 0 {
-		// Those novelties are in the bulk list, and their batches are synced. So the barrier needs no fsync of its own.
+		// Those changes are in the queue's bulk list, and their batches are synced. So this empty entry, a barrier, needs no fsync of
+		// its own.
 		e := &entry{done: make(chan error, 1), bulk: true, noSync: true}
 		err = pr.queue.put(e, false)
 		if err == nil {
@@ -158,6 +159,7 @@ func (h *Host) Lost(ctx context.Context, p Progress) (bool, error) {
 	}
 
 	for _, m := range h.cfg.Views.Current().Members {
+		// Keeps reports whether the view places variables on the member.
 		if uint64(nodeOf(m.ID)) != p.Store || !m.Keeps() && !h.cfg.hasData(m) {
 			continue
 		}

@@ -370,6 +370,7 @@ func (d *dependencies) mergeSeen(from view.SiloID, message []byte) (hasSeen bool
 	}
 	d.mu.Unlock()
 
+	// Misfit builds the error that reports the outdated directory.
 	if conflicts && d.cfg.Misfit != nil { // this was not detected at startup, because the silos could not reach each other then
 		d.fail(d.cfg.Misfit(from, older))
 		return false, errFailed

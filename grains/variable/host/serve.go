@@ -17,7 +17,7 @@ import (
 func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byte) ([]byte, error) {
 	// If the request has a dependency vector (type Seen), the reply gets one too.
 	hasSeen, err := h.dependencies.mergeSeen(from, payload)
-	// an unverified host still answers opLost, which reveals no variable and on which devices depend
+	// A host whose directory is not verified yet still answers opLost, which reveals no variable and on which devices depend.
 	if err != nil && (err != errUnverified || peekOp(payload) != opLost) {
 		return Refused(err), nil
 	}
@@ -26,7 +26,7 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	var answer reply
 	if err == nil {
 		answer, err = h.serve(ctx, from, r)
-		err = firstError(h.placement.Load().checkEpoch(r), err) // checked afterwards, because a write must have been logged within the epoch
+		err = firstError(h.placement.Load().checkEpoch(r), err) // checked afterwards, because a write must be logged before the replicas change
 	}
 
 	if err == nil && r.op != opMutate {
@@ -223,7 +223,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 // serveApplication answers a read or a write of an application, if this silo serves the variable.
 func (h *Host) serveApplication(ctx context.Context, t target, r request) (reply, error) {
 	// A retried write is served even by a silo that has ceased to be a replica.
-	isRetry := r.op == opMutate && r.again && r.once != "" && t.placement.view != nil // no other silo has its receipt
+	isRetry := r.op == opMutate && r.again && r.once != "" && t.placement.view != nil // no other silo has recorded its idempotency id
 	if err := h.placer.checkServes(t); err != nil && !isRetry {
 		return reply{}, err
 	}
@@ -248,7 +248,7 @@ func (h *Host) answerApplication(ctx context.Context, t target, r request) (answ
 			h.position.await(ctx, r.applied)
 		}
 
-		// A writer that may not read must neither learn a hash nor test a guessed one: see Config.BlindWriters.
+		// A writer that may not read must neither learn a hash from its session's stamps nor test a guessed one: see Config.BlindWriters.
 		h.cfg.hideHashes(r.stamps)
 		stamps, err = h.writeWithGuarantees(ctx, t, r.guarantees, r.body)
 		h.cfg.hideHashes(stamps)

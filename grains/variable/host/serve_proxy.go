@@ -21,7 +21,7 @@ func (c *Config) isProxy(t target) bool {
 }
 
 // serveAsProxy forwards a client's request to a replica. A write with an idempotency id is instead made here, as at a former
-// replica, because the client retries it at this silo and its receipt must therefore be here.
+// replica, because the client retries it at this silo and the record of its id must therefore be here.
 func (h *Host) serveAsProxy(ctx context.Context, t target, r request) (reply, error) {
 	if r.op != opMutate || r.once == "" {
 		// Do not prefer this silo's zone, because the client must find its writes at whichever silo it asks next.

@@ -41,7 +41,7 @@ const (
 	// maxConfirmedRanges limits the ranges of stamps that are remembered per silo. A new range begins when that silo restarts or
 	// abandons stamps.
 	maxConfirmedRanges = 16
-	// maxEpochs is how many changes of the storage silos a confirmed stamp outlives.
+	// maxEpochs is how many changes of the storage silos (see doc.go) a confirmed stamp outlives.
 	maxEpochs = 16
 )
 

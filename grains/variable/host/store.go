@@ -19,11 +19,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The layout of the store. Keys that begin with 0 describe the store itself: its actor (metaKey), the storage silos with which it
-// has last caught up (storageSilosKey), the count of fsyncs of each incarnation (incarnationsFrom), its dependency vector
-// (seenKey), and the tombstones of deleted variables (deletedFrom). lateKey has the ledger position of the oldest late delta: a
-// delta of a global variable that this silo applied well after its commit, so that other regions may lack it. Host.Late
-// republishes the variables that have had such deltas.
+// The layout of the store. Keys that begin with 0 describe the store itself: its actor (metaKey), the storage silos (see doc.go) with
+// which it has last caught up (storageSilosKey), the count of fsyncs of each incarnation (incarnationsFrom), its dependency vector
+// (seenKey), and the tombstones of deleted variables (deletedFrom). lateKey has the ledger position of the oldest late delta: a delta
+// of a global variable that this silo applied well after its commit, so that other regions may lack it. Host.Late republishes the
+// variables that have had such deltas.
 //
 // The variables follow. Under its prefix, each variable has a base (a state), a log of the later deltas by sequence number, and
 // its replica-local metadata, such as this store's dot counter.
@@ -214,7 +214,7 @@ func (s *store) bindToActor(actor crdt.Actor) error {
 	return nil
 }
 
-// appendStorageSilos encodes the number of a view and its storage silos. The id of a silo is followed by its zone, if its
+// appendStorageSilos encodes the number of a view and its storage silos (Keepers). The id of a silo is followed by its zone, if its
 // placement depends on one.
 //
 //pb:message Keepers - 1=number,type=uint64 2=id,type=[]string 3=zone,type=[]string
@@ -267,6 +267,7 @@ func (s *store) storageSilos() (*view.Table, error) {
 		return nil, &StoreError{Dir: s.dir, What: "cannot read the list of storage silos", Err: err}
 	}
 
+	// view.Frozen builds a static view from a list of members.
 	return view.Frozen(number, nil, members...), nil
 }
 

@@ -11,12 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads variables from the store, whose layout is in store.go. A variable's state is the join of its base and of the
-// deltas in its log. Open calls load for all variables, before any other goroutine runs. Later, any goroutine may read a single
+// This file reads variables from the store, whose layout is in store.go. A variable's state is the join of its base (a stored state)
+// and of the deltas in its log. Open calls load for all variables, before any other goroutine runs. Later, any goroutine may read a single
 // unloaded variable with store.variable.
 
-// load reads the store into the table and the state machine. If this store has ever unloaded variables, all variables start out
-// unloaded, because they may not fit into memory.
+// load reads the store into the table and the replication state machine. If this store has ever unloaded variables (evicted them from
+// memory), all variables start out unloaded, because they may not fit into memory.
 func (h *Host) load(ctx context.Context) (err error) {
 	storeOf(h.store).hasUnloaded, err = storeOf(h.store).has(unloadedKey)
 	if err != nil {
@@ -39,9 +39,9 @@ func (h *Host) load(ctx context.Context) (err error) {
 		}
 
 		// An empty variable with a log stays in memory for now, so that the unloader replaces its log with its state.
-		needsShrink := v.log > 0 && v.empty()
+		needsCompaction := v.log > 0 && v.empty()
 		h.replicator.addStored(v)
-		if storeOf(h.store).hasUnloaded && !needsShrink && h.replicator.unload(v) {
+		if storeOf(h.store).hasUnloaded && !needsCompaction && h.replicator.unload(v) {
 			return nil
 		}
 

@@ -16,7 +16,8 @@ import (
 // its own lock. Lookups go through a hash map. Listings need the keys in order, but sorting at each insertion would delay
 // writers. So new variables are appended to an unsorted list, and the next listing merges them in, outside of the table's lock.
 
-// table holds the variables of this silo by kind and key. For an unloaded variable, it has only a stub: see table_stubs.go.
+// table holds the variables of this silo by kind and key. For a variable that was unloaded from memory, it has only a summary, the
+// stub: see table_stubs.go.
 type table struct {
 	mu    sync.RWMutex
 	kinds map[string]*family
@@ -51,7 +52,7 @@ type family struct {
 // get returns a variable for use, or nil if there is none here. It loads an unloaded variable.
 func (t *table) get(id wire.ID) *variable {
 	v := t.lookUp(id, true)
-	// Mark the variable as used, for all idle lists at once. Those lists choose what is packed or unloaded: see unload.go.
+	// Mark the variable as used, for all idle lists at once. Those lists choose what is encoded in memory or unloaded: see unload.go.
 	if v != nil && v.used.Load() != math.MaxUint32 {
 		v.used.Store(math.MaxUint32)
 	}

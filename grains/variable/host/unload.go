@@ -141,7 +141,7 @@ func (u *unloader) unloadIdle() error {
 				l.add(v)
 			default:
 				unloaded++
-				shrink(b, v, &u.cfg.hooks)
+				compactIfEmpty(b, v, &u.cfg.hooks)
 			}
 		}
 	}
@@ -164,8 +164,8 @@ func (u *unloader) unloadIdle() error {
 	return storeOf(u.store).commit(b, pebble.NoSync)
 }
 
-// shrink replaces the log of an empty variable with its state, which is equivalent and smaller.
-func shrink(b *pebble.Batch, v *variable, hooks *hooks) {
+// compactIfEmpty replaces the log of an empty variable with its state, which is equivalent and smaller.
+func compactIfEmpty(b *pebble.Batch, v *variable, hooks *hooks) {
 	if v.log == 0 || !v.empty() {
 		return
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// variable is one variable in the memory of this silo: its state, and where its records are in the store. It is the state machine's
-// replica.Object. Its methods take its lock.
+// variable is one variable in the memory of this silo: its state, and where its records are in the store. It is the replication state
+// machine's replica.Object. Its methods take its lock.
 type variable struct {
 	id      wire.ID
 	lattice wire.Lattice
 
 	mu        sync.Mutex
-	decoded   wire.Object    // nil before its first use, and while it is packed: see variable_packed.go
+	decoded   wire.Object    // nil before its first use, and while it is packed (kept encoded): see variable_packed.go
 	packed    []byte         // the encoded state while decoded is nil; nil if the state is empty
 	localMeta []byte         // the replica-local metadata, as of the last write that is queued
 	unlogged  *unloggedDelta // the newest delta of the ledger that is not in the store: see ledger_unlogged.go
@@ -36,12 +36,12 @@ type variable struct {
 	log             int    // bytes of the stored log
 	first, next     uint64 // the log's sequence numbers: [first, next)
 	joinedLocalMeta []byte // localMeta as of the last write that is joined into the object
-	touched         bool   // the current batch has written to its log
+	writtenInBatch  bool   // the current batch has written to its log
 	closingGaps     bool   // closeGaps has queued a delta, and its log is rewritten after that: see variable_gaps.go
 }
 
-// largeBytes is the stored size above which a variable counts as large. For example, a large variable is not hashed for each
-// stamp.
+// largeBytes is the stored size above which a variable counts as large. For example, a large variable is not hashed for each update
+// of a session token.
 const largeBytes = 16 << 10
 
 var _ replica.Object = (*variable)(nil)

@@ -54,7 +54,7 @@ func fetchedEntry(l wire.Lattice, delta []byte) (*entry, error) {
 	return e, nil
 }
 
-// join joins the entry's delta into its variable, and returns the novelty.
+// join joins the entry's delta into its variable, and returns the part that was new to the state.
 func (e *entry) join() ([]byte, error) {
 	if e.packed.hash != 0 && e.variable.pack(e.delta, e.packed) {
 		return e.delta, nil
@@ -94,7 +94,7 @@ func (t *table) packIdle(after time.Duration) {
 }
 
 // repack replaces the object with its encoded state, if that is small. It does not block. It returns false if it should be
-// retried, because the variable is locked or has unlogged deltas. True does not imply that the variable was packed.
+// retried, because the variable is locked or has deltas that are not in the store yet. True does not imply that the variable was packed.
 func (v *variable) repack() bool {
 	if !v.mu.TryLock() {
 		return false

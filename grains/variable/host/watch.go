@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Code on this silo, such as the sources of a dataflow graph, observes variables in two ways. A watcher is called with each
-// novelty that becomes durable. Snapshot, Names, Hashes and Keys return the existing data.
+// Code on this silo, such as the sources of a dataflow graph, observes variables in two ways. A watcher is called with each novelty
+// (the part of a delta that was new to the state) that becomes durable. Snapshot, Names, Hashes and Keys return the existing data.
 
 // change is a novelty that became durable here.
 type change struct {
@@ -82,8 +82,8 @@ func (w *watchers) add(match func(wire.ID) bool, f func(id wire.ID, novelty []by
 // Snapshot calls each with the state of every variable of the kind that is here. A watcher that was registered before the
 // call gets every change that the snapshot lacks, and perhaps some that it has. each must not call the host.
 func (h *Host) Snapshot(kind string, each func(id wire.ID, state []byte)) error {
-	// This only checks whether there is any stub. If there is, the whole kind is read from the store in one pass, instead of each
-	// variable separately.
+	// This only checks whether any variable was unloaded from memory, and so has a stub. If so, the whole kind is read from the store
+	// in one pass, instead of each variable separately.
 	unloaded := false
 	all := h.table.withStubs(kind, "", func([]byte, stub) bool {
 		unloaded = true

@@ -13,10 +13,11 @@ import (
 )
 
 // This file is the replica's side of the Watch method of the handles in package variable. For each watched variable, the replica
-// keeps a watch buffer, which holds the latest novelties with their sequence numbers. The committer adds to it through notify.
-// The replica keeps no state per watcher. A watcher sends its position (opPollChanges), which is a cursor (wire.Tail) with the
-// buffer's id and a number. It gets the novelties after that position, or waits for the next one. If the position is not in the
-// buffer, it reads the whole state instead. advanceCursor is the watcher's side of one such step.
+// keeps a watch buffer, which holds the latest novelties (the parts of deltas that were new to the state) with their sequence
+// numbers. The committer adds to it through notify. The replica keeps no state per watcher. A watcher sends its position
+// (opPollChanges), which is a cursor (wire.Tail) with the buffer's id (Tail.Trail) and a number. It gets the novelties after that
+// position, or waits for the next one. If the position is not in the buffer, it reads the whole state instead. advanceCursor is the
+// watcher's side of one such step.
 
 const (
 	// longPollTimeout is how long a request waits for a novelty.

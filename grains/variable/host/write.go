@@ -51,7 +51,7 @@ func (h *Host) attemptWrite(ctx context.Context, k *wire.VariableKind, id wire.I
 
 	remote := func() error { return h.remote.mutate(ctx, id, op, h.cfg.Self, f) }
 
-	// The retry of a write with an id must go to the silo that may have made the write, because only that silo has its receipt.
+	// The retry of a write with an id must go to the silo that may have made the write, because only that silo has recorded the id.
 	// d.pinTo has pinned the write to that silo.
 	switch p := h.placement.Load(); {
 	case !d.again:
@@ -128,7 +128,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 	// Outside of transactions, the state of any replica suffices. But this silo may have ceased to be one while it waited, or it
 	// may serve a retry or act as a proxy.
 	needsCommits := inTransaction || h.placer.checkServes(t) != nil
-	if needsCommits && !t.canIgnoreEarlierEpochs() && observesPast(k.Lattice, op) {
+	if needsCommits && !t.canIgnoreEarlierEpochs() && dependsOnEarlierCommits(k.Lattice, op) {
 		if err := h.fetchCommitted(ctx, t); err != nil {
 			return nil, 0, err
 		}
@@ -139,7 +139,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 		return nil, 0, h.table.checkNotDeleted(id)
 	}
 
-	// Some additions need no preparation. Skipping it leaves the variable's unlogged deltas unjoined.
+	// Some additions need no preparation. Skipping it avoids joining the ledger's deferred deltas (ledger_unlogged.go).
 	if v != nil && v.needsNoPreparation(op) && h.table.err() == nil {
 		return bytes.Clone(op), appliedPos, nil
 	}
@@ -147,6 +147,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 	// The write will take effect in the name of the ledger's actor, or of the region's for a global variable.
 	a := h.admitter.newAdmission(ctx, t, ledgerActor)
 	if k.Global { // any region may still write, so an untrusted user must not refer to dots that have not arrived
+		// Maker is the writing actor, InBlock marks a transaction, and Member reports whether an actor may still write.
 		a.Maker, a.InBlock, a.Member = h.region.Actor(), inTransaction, func(crdt.Actor) bool { return true }
 	}
 
