@@ -85,7 +85,7 @@ func largeOwnersFirst(all []numberedClient, numDeferred int) (first []numberedCl
 	return append(first, last...)
 }
 
-// Displaces reports whether an inquiry about id would make the ledger forget earlier ids of the same client.
+// Displaces reports whether an inquiry about the outcome of id ([Inquire]) would make the ledger forget earlier ids of the same client.
 func (l *Ledger) Displaces(id ID) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -25,9 +25,9 @@ type Command interface {
 
 // An entry of a ledger's log is one byte, its format from 1 to 8, followed by this message. The commands are applied in the order
 // in which they are encoded. Format 2 adds Decision.Late, format 3 owners and Decision.Call, format 4 pushes, and format 5
-// checks, patches and the commands from 10 on. Format 6 adds groups of changes, deletions and erasures. It also refuses an amount
-// that a counter variable cannot hold. Format 7 adds the commands 17 to 21, and format 8 the commands 22 and 23, and the hashes
-// of tallies. An entry with a field that its format lacks is Invalid.
+// checks ([Check]), patches ([Diff]) and the commands from 10 on. Format 6 adds groups of changes, deletions and erasures. It also
+// refuses an amount that a counter variable cannot hold. Format 7 adds the commands 17 to 21, and format 8 the commands 22 and 23,
+// and the hashes of tallies ([Tally]). An entry with a field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
@@ -73,11 +73,11 @@ type Confirm struct {
 //pb:options append=body decode=decodeEnd 1=Client
 type End struct{ Client uint64 }
 
-// Logged reports that all replicas of variables on a silo have durably logged every delta that the silo has drained from the
-// entries up to Pos. The ledger keeps deltas for a silo from its first Logged on. A silo sends one before it hosts any variable,
-// and whenever it starts again, even if it has nothing to report. Positions only increase, and a position that is not yet applied
-// is refused as Invalid. The leader sends Logged on behalf of a silo that has handed its variables over to other silos, and has
-// no replica of any.
+// Logged reports that all replicas of variables on a silo have durably logged every delta that the silo has drained
+// ([Ledger.Drain]) from the entries up to Pos. The ledger keeps deltas for a silo from its first Logged on. A silo sends one before
+// it hosts any variable, and whenever it starts again, even if it has nothing to report. Positions only increase, and a position
+// that is not yet applied is refused as Invalid. The leader sends Logged on behalf of a silo that has handed its variables over to
+// other silos, and has no replica of any.
 //
 //pb:options append=body decode=decodeLogged
 type Logged struct {

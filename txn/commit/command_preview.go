@@ -61,7 +61,7 @@ func eachValue(message []byte, number protowire.Number, visit func([]byte)) {
 }
 
 // Recent calls use with each state of a variable that the operation of a decision with Decision.Late set would observe now: the
-// recent deltas, joined per segment. use must not modify or retain a state, or call the ledger.
+// recent deltas, joined per segment (see recentDeltas). use must not modify or retain a state, or call the ledger.
 func (l *Ledger) Recent(variable wire.ID, use func(wire.Object) error) error {
 	l.mu.Lock() // joining changes the states that the segments cache
 	defer l.mu.Unlock()

@@ -34,7 +34,8 @@ const (
 	// Done means that a Register (with Result.Client), Confirm, End, Logged, Left or HandIn was applied. For a HandIn,
 	// Result.Reply is the encoded answer to the push ([Handed]).
 	Done
-	// Held means that a prepare blocks a Decision or another Prepare. Nothing was recorded, so send the command again.
+	// Held means that a prepared transaction ([Prepare]) blocks a Decision or another Prepare. Nothing was recorded, so send the
+	// command again.
 	Held
 )
 
@@ -46,9 +47,6 @@ func (c Code) String() string {
 	}
 	return fmt.Sprintf("code %d", uint8(c))
 }
-
-// In the comments on Result, the coordinating ledger is the one that decides a two-phase commit (Prepare.Home), and a Sum is the
-// hash of the transaction's commit record.
 
 // AllAttempts is the N of a Result.Attempt when every attempt of an ID is aborted, including future ones.
 const AllAttempts = ^uint32(0)
@@ -65,8 +63,9 @@ type Result struct {
 	// After, for Conflict, is the position that a replica must have applied before it prepares the decision's operations again.
 	// It is 0 if the conflict had another cause.
 	After uint64 `pb:"7"`
-	// Decided, for a Conclude or an Abort, is set if the coordinating ledger has committed the attempt with that Sum, and has not
-	// settled it. Nothing else allows a prepare to commit.
+	// Decided, for a Conclude or an Abort, is set if the coordinating ledger (the one that decides a two-phase commit) has
+	// committed the attempt with that hash of the commit record ([Sum]), and has not yet recorded that all participants have
+	// finished it ([Settled]). Nothing else allows a prepare to commit.
 	Decided bool `pb:"8"`
 	// Counted, together with Decided, is set if the coordinating ledger has counted the commit in its [Tally].
 	Counted bool `pb:"9"`

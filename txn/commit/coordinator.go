@@ -183,7 +183,7 @@ func (b *Block) Doom(err error) error {
 	return b.doomErr
 }
 
-// Wound dooms attempt a in favor of an older transaction. If it returns true, the caller must stop the attempt: cancel its
+// Wound dooms attempt a in favor of an older transaction (wound-wait). If it returns true, the caller must stop the attempt: cancel its
 // context, and tell its participants that it is aborted. If it returns false, the attempt is already submitted or over, and the
 // caller resends the outcome to the participant that sent the wound.
 func (b *Block) Wound(a Attempt) bool {

@@ -45,7 +45,8 @@ const (
 	DeviceTime = 400 * 24 * time.Hour
 	// sweepInterval is how often the ledger looks for devices that have been inactive for DeviceTime.
 	sweepInterval = int64(24 * time.Hour)
-	// maxClockStep is the longest time between two sweeps that is trusted. A longer step may come from a silo with a wrong clock.
+	// maxClockStep is the longest time between two such scans (sweeps) that is trusted. A longer step may come from a silo with a
+	// wrong clock.
 	maxClockStep = 30 * sweepInterval
 )
 
@@ -184,9 +185,9 @@ func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 	return found
 }
 
-// Became translates a run of a device's dots as a push would, and calls each with the corresponding runs of the ledger's dots. It
-// returns ErrNameLost if the ledger has not processed the changes that created the dots, or no longer knows the mapping. each
-// must not call the ledger.
+// Became translates a run (a range) of a device's dots as a push would, and calls each with the corresponding runs of the ledger's
+// dots. It returns ErrNameLost if the ledger has not processed the changes that created the dots, or no longer knows the mapping.
+// each must not call the ledger.
 func (l *Ledger) Became(owner Owner, variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
 	if !run.Actor.IsOpening() {
 		return nil

@@ -42,7 +42,7 @@ type Change struct {
 	Opening  Opening
 	Variable wire.ID
 	Number   uint64 // position in its sequence, starting at 1
-	// The change's dots have the incarnation's name as their actor, and counters from After+1 to Last.
+	// The change's dots have the incarnation's name as their actor (replica id), and counters from After+1 to Last.
 	After, Last uint64
 	// Previous is the Sum of the previous change, and Sum is a hash of Previous and Op. They distinguish two different changes
 	// with the same number, which a machine produces if it is cloned while running.

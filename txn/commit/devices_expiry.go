@@ -39,7 +39,8 @@ func (g expiredDevices) has(k deviceKey) bool {
 }
 
 // expireInactive marks the devices that have changed nothing for DeviceTime as expired. It frees their quota, and raises the
-// horizon for unknown devices, so that none of their changes is applied again.
+// horizon for unknown devices (the start time up to which their incarnations count as forgotten), so that none of their changes is
+// applied again.
 //
 // If the time has jumped since the last sweep, a silo's clock may be wrong. In that case expireInactive expires nothing, and adds
 // the jump to deviceTimes.skipped, so that the jump does not age any device. incarnation.touched is a time without such jumps, and

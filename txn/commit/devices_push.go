@@ -73,10 +73,10 @@ func (s *pushes) apply(c HandIn) Result {
 
 	s.sweep(c.Now)
 	s.devices.purgeSome()
-	hidden := c.Hide(func(v wire.ID) bool { return s.deleted.at(v) != 0 }) // the sending silo's replica may have been lagging
+	originalNames := c.Hide(func(v wire.ID) bool { return s.deleted.at(v) != 0 }) // the sending silo's replica may have been lagging
 
 	h := &pendingPush{HandIn: c, pushes: s, deviceCopies: map[uint64]*device{}, answers: map[Sequence]*pendingAnswer{}, deltas: map[wire.ID][][]byte{}}
-	for unit := range Units(c.Changes) {
+	for unit := range Units(c.Changes) { // a unit is a group, or one ungrouped change
 		if unit[0].Grouped() {
 			h.applyGroup(unit)
 		} else {
@@ -91,7 +91,7 @@ func (s *pushes) apply(c HandIn) Result {
 	}
 
 	answer := h.finish()
-	hidden.Reveal(&answer)
+	originalNames.Reveal(&answer) // puts the names of deleted variables back in place of their hashes
 	return Result{Code: Done, Reply: answer.Append(nil), HasReply: true}
 }
 

@@ -8,8 +8,8 @@ import (
 )
 
 // A device may push changes of a variable that has been deleted, and whose key must not be stored again. Hide replaces such names
-// with hashes. The gateway calls it before it appends a HandIn, and the ledger calls it again, because the gateway's replica may
-// have been lagging. Reveal restores the names in the answer.
+// with hashes. The gateway (the part of a silo that serves devices) calls it before it appends a HandIn, and the ledger calls it
+// again, because the gateway's replica may have been lagging. Reveal restores the names in the answer.
 
 // deletedKind is the kind of the names that stand for deleted variables.
 const deletedKind = "martinelli.deleted"
@@ -32,14 +32,14 @@ func (h *HandIn) Hide(deleted func(wire.ID) bool) Hidden {
 		return nil
 	}
 
-	hidden := Hidden{}
+	originalNames := Hidden{}
 	h.Changes = slices.Clone(h.Changes)
 	var refused []Change
-	for unit := range Units(h.Changes) {
+	for unit := range Units(h.Changes) { // a unit is a group, or one ungrouped change
 		for i := range unit {
 			if c := &unit[i]; isDeleted(*c) {
 				name := hashedName(c.Variable)
-				hidden[name] = c.Variable
+				originalNames[name] = c.Variable
 				c.Variable = name
 				refused = unit
 			}
@@ -56,7 +56,7 @@ func (h *HandIn) Hide(deleted func(wire.ID) bool) Hidden {
 		}
 	}
 
-	return hidden
+	return originalNames
 }
 
 // Reveal restores the original names in the answer.

@@ -94,9 +94,9 @@ const (
 // ErrNameLost reports that a change has observed another change whose dots cannot be translated.
 var ErrNameLost = errors.New("it refers to an earlier change whose name the ledger does not know")
 
-// Became translates a run of the sequence's dots, and calls each with the corresponding runs under the ledger's actor. Dots of
-// refused changes map to nothing. It returns ErrNameLost for dots whose mappings were dropped, or whose changes are not processed
-// yet.
+// Became translates a run (a range) of the sequence's dots, and calls each with the corresponding runs under the ledger's actor.
+// Dots of refused changes map to nothing. It returns ErrNameLost for dots whose mappings were dropped, or whose changes are not
+// processed yet.
 func (r *Receipt) Became(run crdt.Run, ledger crdt.Actor, each func(crdt.Run)) error {
 	translate := func(f Fold) {
 		if from, to := max(run.From, f.After+1), min(run.To, f.Last); from <= to {

@@ -8,9 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads all receipts of a variable for the gateway, which forwards them to devices that share the variable with devices
-// of other principals. The rows may be on disk, so they are read from a capture, without the ledger's lock. Tap also collects the
-// deltas that lie between a replica's state and those receipts: see devices_tap.go.
+// This file reads all receipts of a variable for the gateway, the part of a silo that serves devices. It forwards them to devices
+// that share the variable with devices of other principals. The rows may be on disk, so they are read from a capture (a read-only,
+// point-in-time copy), without the ledger's lock. Tap also collects the deltas that lie between a replica's state and those
+// receipts: see devices_tap.go.
 
 // TagOf returns the tag of a variable.
 func TagOf(id wire.ID) Tag {

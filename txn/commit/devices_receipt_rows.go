@@ -8,7 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file stores the receipts of devices in Rows, and finds them by sequence, by incarnation or by the tag of their variable.
+// This file stores the receipts of devices in Rows, and finds them by [Sequence], by device incarnation ([Opening]) or by the tag
+// of their variable.
 
 // A receipt is stored as three rows, whose keys end with its name (receiptKey.name). One row holds the value, and the other two
 // are indexes, by incarnation and by tag. These rows are not states, so they appear in no index of states, export or feed. A row

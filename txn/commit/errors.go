@@ -18,8 +18,8 @@ var (
 	ErrConflict = errors.New("a state that was read has changed")
 	// ErrRefused reports that an inquiry about the transaction's outcome caused its abort to be recorded.
 	ErrRefused = errors.New("the block had been aborted by an inquiry")
-	// ErrCallOver reports that the transaction was caused by an external call, and that this call has been reported as aborted or
-	// has been retried.
+	// ErrCallOver reports that the transaction was caused by an external call (one that no grain has made), and that this call has
+	// been reported as aborted or has been retried.
 	ErrCallOver = errors.New("the call that the block is a part of was made again, or its outcome was asked for")
 	// ErrTakenOver reports that another coordinator has taken over the transaction's ID, so the outcome is in doubt for this
 	// coordinator.

@@ -18,7 +18,8 @@ import (
 // may be slow, so the ledger does not call it, and only queues each write. The rows and the queue are stored alongside the sorted
 // indexes ([Lister]), so a checkpoint has them and the states as of the same moment. They may differ between replicas.
 //
-// Only one goroutine may change a Derived, but any goroutine may capture it. All methods fail after the ledger has been restored.
+// Only one goroutine may change a Derived, but any goroutine may capture it (take a read-only, point-in-time copy). All methods
+// fail after the ledger has been restored.
 type Derived struct {
 	ledger     *Ledger
 	generation uint64

@@ -135,7 +135,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 
 	for _, c := range cmds {
 		// The ledger keeps recent deltas from the first decision with Decision.Late set on, whether that is a whole transaction
-		// or one ledger's branch of it.
+		// or one ledger's branch of it, which ShareOf returns.
 		if d, ok := c.(*Decision); ok && d.Late || !ok && ShareOf(c).Late {
 			l.variables.recent.begin(prevPos)
 		}

@@ -12,10 +12,10 @@ import (
 // steps are:
 //
 //  1. No earlier outcome forbids the attempt (mayCommit), and the decision is well formed (check).
-//  2. No prepare of another transaction conflicts with it (checkPrepares). If one does, the result is Held. A branch of a
-//     transaction that spans ledgers may fail instead.
+//  2. No other transaction that is prepared for two-phase commit conflicts with it (checkPrepares). If one does, the result is
+//     Held. One ledger's part (branch) of a transaction that spans ledgers may fail instead.
 //  3. Each version that was read is current, and no variable that was read has changed since.
-//  4. The patches among the writes apply cleanly, and the operations on variables yield deltas (effectsOf).
+//  4. The patches ([Diff]) among the writes apply cleanly, and the operations on variables yield deltas (effectsOf).
 //  5. Only then does decide change states and variables, and record the commit. So a transaction takes effect completely or not
 //     at all.
 //

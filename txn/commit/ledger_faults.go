@@ -7,12 +7,12 @@ type faults struct {
 	skipVersions       mutations.Switch
 	skipChecks         mutations.Switch
 	sameVersion        func(key StateKey, current, read Attempt) bool // replaces the comparison of versions
-	answerUnlogged     mutations.Switch                               // Inquire answers without recording the abort
+	skipAbortRecord    mutations.Switch                               // Inquire answers without recording the abort
 	waitForOneSilo     mutations.Switch                               // the outbox waits for one silo instead of all
 	ignoreRecentDeltas mutations.Switch                               // operations observe only what their replica had
 
 	commitTwice             mutations.Switch // an attempt may commit after another attempt of its transaction has
-	ignoreReadLocks         mutations.Switch // a single-ledger transaction overwrites what a prepare has only read
+	ignoreReadLocks         mutations.Switch // a single-ledger transaction overwrites what a prepared transaction has only read
 	validateIgnoresPrepares mutations.Switch // Validate ignores prepares
 	cutIgnoresPrepares      mutations.Switch // Cut ignores prepares
 	ignoreDeletions         mutations.Switch // Router.Validate ignores deletions between its two rounds: see deletionWatermarks

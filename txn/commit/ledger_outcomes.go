@@ -6,8 +6,9 @@ package commit
 // client_numbers.go.
 //
 // A decision may still be in flight when somebody asks for its outcome. So inquire records the abort before it answers Aborted,
-// and mayCommit refuses that decision when it arrives. The same applies to an external call that causes transactions with ids of
-// their own: once the call is aborted none of them commits, and once one of them has committed the call counts as committed.
+// and mayCommit refuses that decision when it arrives. The same applies to an external call (one that no grain has made) that
+// causes transactions with ids of their own: once the call is aborted none of them commits, and once one of them has committed the
+// call counts as committed.
 
 // outcomes remembers the clients of a ledger and the outcomes of their transactions, so that a retry, a duplicate and an inquiry
 // all get the same answer. Its memory is bounded: an id whose outcome was dropped is Forgotten, and can never commit again.
@@ -151,7 +152,7 @@ func (q Inquire) lastAborted(n uint32) uint32 {
 func (o *outcomes) abort(a Attempt) Result {
 	k, _ := o.byID.get(a.ID)
 	a.N = max(a.N, k.n)
-	if !o.faults.answerUnlogged.On() {
+	if !o.faults.skipAbortRecord.On() {
 		o.keep(a.ID, storedOutcome{n: a.N})
 	}
 

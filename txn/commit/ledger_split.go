@@ -43,7 +43,7 @@ func (l *Ledger) Shed(ledgerOf func(StateKey) int) {
 }
 
 // Absorb merges all other ledgers into ledger 0. shards are ledgers 1 and up, in order. All ledgers must be as of the same moment.
-// A prepare takes effect if its coordinating ledger (Prepare.Home) had committed it by then.
+// A prepared transaction ([Prepare]) takes effect if its coordinating ledger (Prepare.Home) had committed it by then.
 func (l *Ledger) Absorb(shards []*Ledger) error {
 	if l.config.Number != 0 {
 		return errors.New("commit: only ledger 0 absorbs others")
@@ -81,7 +81,7 @@ func (l *Ledger) Absorb(shards []*Ledger) error {
 
 	l.decider.twoPhase.forgetCommits()
 
-	// No prepares, commits or tallies are left, so the snapshot needs no format after 4, unless the ledger is a region.
+	// No prepares, commits or tallies ([Tally]) are left, so the snapshot needs no format after 4, unless the ledger is a region.
 	if !l.regions.exists() {
 		l.progress.setFormat(min(l.progress.format, formatV4))
 	}

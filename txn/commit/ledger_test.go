@@ -206,7 +206,7 @@ func TestAbortIsRecordedBeforeItIsSaid(t *testing.T) {
 	mutations.Need(t)
 	require.False(t, lateCommit(newRig(Config{})))
 	broken := newRig(Config{})
-	broken.faults.answerUnlogged = true
+	broken.faults.skipAbortRecord = true
 	require.True(t, lateCommit(broken), "the check does not notice a ledger that answers without recording")
 }
 

@@ -15,7 +15,7 @@ import (
 
 // Lines holds the queues that order the planned attempts at the grains of one silo. Before such an attempt runs, it takes a place
 // in the queue of each grain that it will call. Its calls wait until no older attempt is in the queue. So planned attempts visit
-// all grains in the same order, and neither wound each other nor read each other's versions in a cycle (conservative timestamp
+// all grains in the same order, and neither wound (abort) each other nor read each other's versions in a cycle (conservative timestamp
 // ordering).
 //
 // Safety does not depend on Lines. The zero value is ready for use. It is not safe for concurrent use. The places that a method

@@ -8,8 +8,8 @@ import (
 
 // A Turnstile is the admission queue and the lock of one activation. grains/host calls Arrive or Share for each call, Lock before
 // a transaction's call uses transactional state, Leave when a turn ends, and Release when an attempt is submitted or aborted. No
-// method blocks. Instead, each returns signals, which tell the host which calls to wake or refuse and which attempts to wound.
-// Early lock release is in lock_turnstile_early_release.go.
+// method blocks. Instead, each returns signals, which tell the host which calls to wake or refuse and which attempts to wound
+// (abort, as in wound-wait). Early lock release is in lock_turnstile_early_release.go.
 //
 // The helpers in lock_turnstile_queue.go append their signals to t.signals. admit gives a free turn to the next waiter.
 // woundForWaiters wounds, once, each holder that an older transaction waits for. grantOrWound grants a free lock, and then calls
@@ -31,7 +31,8 @@ type Need uint8
 const (
 	// NeedsLock waits until the turn is free and no other attempt holds the lock.
 	NeedsLock Need = iota
-	// NeedsTurn waits only for the turn, because the attempt reads a [Cut]. It wounds a younger transaction that has the turn.
+	// NeedsTurn waits only for the turn, because the attempt reads a snapshot ([Cut]). It wounds a younger transaction that has the
+	// turn.
 	NeedsTurn
 	// AwaitsTurn is like NeedsTurn, for a call whose reply no grain's turn is waiting for. It cannot be part of a deadlock, so it
 	// wounds nobody.

@@ -2,9 +2,9 @@ package commit
 
 import "slices"
 
-// This file implements the queues of a [Turnstile]: which waiting call goes next, and which holders the waiting calls wound. Two
-// invariants must hold after each change. First, a younger transaction never keeps an older one waiting without being wounded,
-// which prevents deadlocks. (A call with AwaitsTurn cannot be part of a deadlock, and wounds nobody.) Second, transactions
+// This file implements the queues of a [Turnstile]: which waiting call goes next, and which holders the waiting calls wound
+// (abort). Two invariants must hold after each change. First, a younger transaction never keeps an older one waiting without being
+// wounded, which prevents deadlocks. (A call with AwaitsTurn cannot be part of a deadlock, and wounds nobody.) Second, transactions
 // overtake each other by age, but never push a non-transactional call back, which prevents starvation.
 //
 // queue is in order of arrival, and is a window into buffer. While the grain is not activated yet (cold), readers get the turn
@@ -176,7 +176,8 @@ func (t *Turnstile) woundFor(requester Holder, needsTurn bool) {
 	woundsLock := requester.Need == NeedsLock && !t.lock.IsPlain() && requester.mayWound(t.lock)
 	woundsTurn := needsTurn && !t.ignoreTurns.On() && !t.turn.free() && !t.turn.holder.IsPlain() && requester.mayWound(t.turn.holder)
 
-	// A transaction that reads a cut has the turn without needing the lock. Wounding it helps only if requester could then run.
+	// A transaction that reads a snapshot ([Cut]) has the turn without needing the lock. Wounding it helps only if requester could
+	// then run.
 	woundsTurn = woundsTurn && (t.turn.holder.Need == NeedsLock || t.lockAllows(requester))
 	sameAttempt := t.lock.Attempt == t.turn.holder.Attempt
 	if woundsLock && !t.lockWounded {

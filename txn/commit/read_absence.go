@@ -4,7 +4,7 @@ import "github.com/zeebo/xxh3"
 
 // A deleted state has the zero version again, like a state that was never written. That version still stands for one value, so it
 // does no harm to a decision: all reads of a decision are current when it commits, because either a single entry checks them or
-// prepares lock them.
+// prepared transactions lock them.
 //
 // However, the zero version is the only version that can recur. A Router that validates in two rounds, and finds the zero version
 // both times, cannot conclude that the state was absent in between. So each replica keeps deletion watermarks: the positions of

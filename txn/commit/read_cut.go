@@ -106,9 +106,9 @@ func (f *Firsts) Admit(key StateKey, v Loaded) bool {
 }
 
 // Cut returns the values of the states in reads, in the same order, and the result of [Ledger.Since] for checks and maxBytes, all
-// as of one position. checks are the transaction's reads of variables. Cut returns false while a prepare writes one of the
-// states, because the prepare's coordinating ledger may have committed. As with [Ledger.Validate], the caller must first make
-// sure that this replica is up to date.
+// as of one position. checks are the transaction's reads of variables. Cut returns false while a prepared transaction ([Prepare])
+// writes one of the states, because its coordinating ledger may have committed it. As with [Ledger.Validate], the caller must first
+// make sure that this replica is up to date.
 func (l *Ledger) Cut(reads []Read, checks []Check, maxBytes int) (_ []Value, _ Since, ok bool) {
 	values := make([]Value, len(reads))
 	l.mu.RLock()

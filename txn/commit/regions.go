@@ -15,10 +15,10 @@ import (
 // This file replicates global variables between regions. Everything except WatchRegion runs while ledger 0 applies an entry. For
 // outgoing changes, logTransaction appends the global deltas of each local transaction to the region's log (regions_log.go). For
 // incoming changes, applyImport checks the sender and its history, and then logs and joins each entry that is the next of its
-// origin. The link that carries Imports is in cluster/internal/region.
+// origin (a region between two restores). The link that carries Imports is in cluster/internal/region.
 
-// HistoryKey is the key of the record that holds the epochs of ledger 0. Its value changes whenever the ledger may have been
-// rolled back.
+// HistoryKey is the key of the record that holds the epochs of ledger 0. Its value changes, which begins a new epoch, whenever the
+// ledger may have been rolled back.
 var HistoryKey = StateKey{Grain: wire.NewID("martinelli.history", ""), State: wire.PlaceState}
 
 // regions is the part of ledger 0 that handles global variables. It logs the changes that transactions make to them, and applies
@@ -109,7 +109,7 @@ func (r *regions) apply(c Command) Result {
 }
 
 // republish applies a Republish. It is refused while the states of a transfer are being joined, because its deltas may include
-// some of those, which the vector does not count yet.
+// some of those, which the region's version vector does not count yet.
 func (r *regions) republish(c Republish) Result {
 	if !r.Serves() {
 		return invalid("the region is merging the states of another region. Try again in a moment")
@@ -207,8 +207,8 @@ func tooManyOriginsError() *LinkError {
 	return LinkInvalid.Errorf("the regions have been founded or restored %d times, which is the limit. Export the data into new regions", MaxOrigins)
 }
 
-// bootstrap begins a new origin, which is a new actor. It drops the writer states of the global variables, which belonged to the
-// old actor. In exported names and stored texts, to found a region is to bootstrap it.
+// bootstrap begins a new origin, which is a new actor. It drops the writer states of the global variables, which are the old
+// actor's private data for creating deltas. In exported names and stored texts, to found a region is to bootstrap it.
 func (r *regions) bootstrap(c SetRegion) {
 	if r.ID.Founder == "" {
 		r.ID.Founder, r.LogLimit = c.Cluster, DefaultLogLimit
@@ -401,9 +401,9 @@ func (r *regions) erase(c Erase) Result {
 	return r.eraser.apply(c)
 }
 
-// logDeletions scrubs deleted variables from the log, and logs the deletions as an entry of this region. Each region does this
-// when it first learns of a deletion, because it may have received the deletion in place of a delta, in an entry that the other
-// regions already have with the delta.
+// logDeletions removes the keys and deltas of deleted variables from the log, and logs the deletions as an entry of this region.
+// Each region does this when it first learns of a deletion, because it may have received the deletion in place of a delta, in an
+// entry that the other regions already have with the delta.
 func (r *regions) logDeletions(deletions []GlobalChange) {
 	if len(deletions) == 0 {
 		return

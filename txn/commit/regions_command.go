@@ -47,7 +47,7 @@ const (
 type SetRegion struct {
 	// Name may be empty while there are no Others. It cannot be changed once it is set.
 	Name string `pb:"1,max=MaxRegionName"`
-	// Cluster is the cluster's id. A new id begins a new origin at the time Now, in nanoseconds since 1970.
+	// Cluster is the cluster's id. A new id begins a new [Origin] at the time Now, in nanoseconds since 1970.
 	Cluster string `pb:"2,max=MaxRegionName"`
 	Now     int64  `pb:"3"`
 	// LogLimit bounds the log, in bytes. 0 keeps the current limit, which is initially 1 GiB.
@@ -75,7 +75,7 @@ type SetOther struct {
 //pb:options append=Append decode=DecodeImport
 type Import struct {
 	From RegionID `pb:"1"`
-	// Has and Purged are the sender's vectors of applied entries and of completed erasures: see [Region].
+	// Has and Purged are the sender's version vectors of applied entries and of completed erasures: see [Region].
 	Has    Vector `pb:"2,meter,limit=MaxOrigins"`
 	Purged Vector `pb:"3,meter,limit=MaxOrigins"`
 	// After covers the entries that the sender has omitted. The ledger applies nothing unless it already has all of them.

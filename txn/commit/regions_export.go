@@ -11,7 +11,7 @@ import (
 // appends to its own ledger 0. Any replica of ledger 0 can answer, even a lagging one. These methods change nothing. Their errors
 // are either a *LinkError or the reason why the ledger has halted.
 
-// Export returns the next entries for the region dest, whose vector is seen. next is the vector that dest will have once it has
+// Export returns the next entries for the region dest, whose version vector is seen. next is the vector that dest will have once it has
 // applied them. The entries total at most maxBytes, unless there is only one. The receiver's own entries are omitted. If the
 // error has the cause LinkTrimmed, the Import is valid but empty.
 func (l *Ledger) Export(dest RegionID, seen Vector, maxBytes int) (_ Import, next Vector, _ error) {
@@ -25,7 +25,7 @@ func (l *Ledger) Export(dest RegionID, seen Vector, maxBytes int) (_ Import, nex
 
 	c := r.emptyImport()
 
-	// The receiver has all entries of its own origin, regardless of seen.
+	// The receiver has all entries of its own [Origin], regardless of seen.
 	if destOrigin := r.origin(dest.Origin()); destOrigin != nil {
 		seen = seen.With(destOrigin.serial(destOrigin.Number))
 	}
@@ -99,7 +99,7 @@ func withEntries(v Vector, entries []GlobalEntry) Vector {
 	return v.With(serials...)
 }
 
-// Era returns the id of the ledger's current epoch. It is never 0.
+// Era returns the id of the ledger's current epoch, which changes whenever the ledger may have been rolled back. It is never 0.
 func (l *Ledger) Era() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

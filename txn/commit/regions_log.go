@@ -7,9 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file stores a region's log: the GlobalEntry values of all origins, kept until the other regions have them. It is not the
-// Raft log. regions.go appends to it, regions_export.go reads it, and trim drops the entries that all regions have or that exceed
-// the size limit.
+// This file stores a region's log: the GlobalEntry values of all origins (see [Origin]), kept until the other regions have them. It
+// is not the Raft log. regions.go appends to it, regions_export.go reads it, and trim drops the entries that all regions have or
+// that exceed the size limit.
 
 // The log of a region is stored as rows, so it need not be in memory. Deltas are stored separately from their entries, under the
 // tags of their variables, so that a deletion can find them without reading the log. A row that cannot be read is treated as
@@ -188,9 +188,9 @@ func (r *Region) Untidy() bool {
 	return r.Pressed()
 }
 
-// Pressed reports whether some of the work of [Region.Untidy] is urgent: the log exceeds its limit, a transfer is waiting to be
-// joined, or chunks of a discarded transfer or deleted data are still stored. Trimming entries that all other regions have is not
-// urgent, because they only use space.
+// Pressed reports whether some of the work of [Region.Untidy] is urgent: the log exceeds its limit, a state transfer is waiting to
+// be joined, or chunks of a discarded transfer or deleted data are still stored. Trimming entries that all other regions have is
+// not urgent, because they only use space.
 func (r *Region) Pressed() bool {
 	return r.LogBytes > r.LogLimit || r.Stage.Whole || r.Stage.removed < r.Stage.stale || r.Scrubbing()
 }

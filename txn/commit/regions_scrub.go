@@ -3,7 +3,7 @@ package commit
 import "github.com/martinelli-go/martinelli/grains/wire"
 
 // This file removes deleted variables from the region's log, and deletes the variables of dropped families. Work that exceeds the
-// limit of one command is left for a Tidy.
+// limit of one command is left for a later [Tidy], the command for background maintenance.
 
 const (
 	scrubBatchSize = 256 // deltas per deletion

@@ -10,15 +10,15 @@ import "slices"
 //     to which all have been sent. An interrupted transfer resumes from that tag in a new stream.
 //  2. stage stores each further chunk, in order, without making it visible. So a transfer whose sender fails has no visible
 //     effect.
-//  3. The last chunk lists the origins, with the entries that the chunks add up to. Staged.Whole is then set.
+//  3. The last chunk lists the origins ([Origin]), with the entries that the chunks add up to. Staged.Whole is then set.
 //  4. Each Tidy joins one chunk, without involving the sender (processStagedChunk). After the last chunk, the ledger adopts those
 //     origins.
 //
 // One command removes only a bounded number of rows. So discard only marks the chunks as stale, and later Tidy commands remove
 // them.
 
-// stageOrigin is a pseudo-origin under which the chunks are stored as rows of the region's log, so that a deletion also scrubs
-// its variable from the chunks.
+// stageOrigin is a pseudo-origin under which the chunks are stored as rows of the region's log, so that a deletion also removes its
+// variable from the chunks.
 const stageOrigin = 0
 
 // Staged is the state transfer that a ledger is receiving. A ledger has at most one at a time.

@@ -44,7 +44,7 @@ type LinkedRegion struct {
 	// Before the first contact, only the Name of ID is set.
 	ID      RegionID `pb:"1"`
 	Removed bool     `pb:"2"`
-	// Has and Purged are the vectors of applied entries and of completed erasures that the other region last reported: see
+	// Has and Purged are the version vectors of applied entries and of completed erasures that the other region last reported: see
 	// [Region].
 	Has    Vector `pb:"3"`
 	Purged Vector `pb:"4"`

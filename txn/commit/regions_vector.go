@@ -6,12 +6,14 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// Regions number their entries by origin. This file defines the types that describe which entries a region has applied.
+// Regions number their entries by origin, which is a region between two restores. This file defines the types that describe which
+// entries a region has applied.
 
 const (
 	// MaxOrigins is how many origins linked regions can have over their whole lifetime. Each bootstrap and each restore uses one.
 	MaxOrigins = 256
-	// maxOriginEpochs is how many epochs of an origin a ledger remembers.
+	// maxOriginEpochs is how many epochs of an origin a ledger remembers. A new epoch begins whenever the origin's ledger may have
+	// been rolled back.
 	maxOriginEpochs = 128
 )
 

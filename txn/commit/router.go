@@ -70,15 +70,15 @@ type Router struct {
 // routeFaults turns off safety checks, for the tests that prove that the checkers detect the resulting bugs.
 type routeFaults struct {
 	validateOnce      mutations.Switch // reads in several ledgers are validated in one round
-	cutOnce           mutations.Switch // a cut of several ledgers is taken in one round
+	cutOnce           mutations.Switch // a snapshot read (Cut) of several ledgers is taken in one round
 	askLedgerZeroOnly mutations.Switch // an inquiry records its abort only in ledger 0
 	presumeAbort      mutations.Switch // an overdue prepare is aborted without asking its coordinating ledger
 	noRecovery        mutations.Switch
 	noSums            mutations.Switch // a prepare is matched to its transaction by the attempt alone
 }
 
-// LedgerOf returns the ledger of a state that transactions read and write. System records are in ledger 0, except for slot
-// claims.
+// LedgerOf returns the ledger of a state that transactions read and write. System records are in ledger 0, except for slot claims,
+// which record the silo that may save the grains of a slot ([ClaimOf]).
 func (r Router) LedgerOf(k StateKey) int {
 	switch {
 	case r.Whole && k.State == SlotState:

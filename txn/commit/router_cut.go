@@ -4,8 +4,8 @@ package commit
 
 import "slices"
 
-// maxCutAttempts bounds two loops: how often Cut asks a ledger that cannot retain the values, for example because of a prepare,
-// and how often Cut starts again.
+// maxCutAttempts bounds two loops: how often Cut asks a ledger that cannot retain the values, for example because of a prepared
+// transaction, and how often Cut starts again.
 const maxCutAttempts = 4
 
 // Cut takes a snapshot read across ledgers: it asks the leaders to retain the values that the states in reads had at one moment

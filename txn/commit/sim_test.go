@@ -247,7 +247,7 @@ func TestCommitProtocolSeesBrokenLedgers(t *testing.T) {
 
 	for name, break_ := range map[string]func(*simWorld){
 		"versions are not checked":                 func(w *simWorld) { w.faults.skipVersions = true },
-		"aborted is said without recording it":     func(w *simWorld) { w.faults.answerUnlogged = true },
+		"aborted is said without recording it":     func(w *simWorld) { w.faults.skipAbortRecord = true },
 		"two coordinators use one name":            func(w *simWorld) { w.sharedNames = true },
 		"a lock that was passed on is taken again": func(w *simWorld) { w.relock = true },
 		"versions are numbers, not their makers": func(w *simWorld) {

@@ -12,9 +12,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// This file takes and writes snapshots of a ledger, for Raft and for backups. Snapshot or Checkpoint captures each part under the
-// lock, which is cheap. Write then encodes the captures without the lock, sorted, so that all replicas write the same bytes. The
-// other snapshot_*.go files contain the records of each part, and snapshot_restore.go reads them back.
+// This file takes and writes snapshots of a ledger, for Raft and for backups. Snapshot or Checkpoint takes a capture (a read-only,
+// point-in-time copy) of each part under the lock, which is cheap. Write then encodes the captures without the lock, sorted, so
+// that all replicas write the same bytes. The other snapshot_*.go files contain the records of each part, and snapshot_restore.go
+// reads them back.
 
 // ErrSnapshot is wrapped by every error of [Ledger.Restore] that does not come from the reader. It means that the input is not a
 // ledger's snapshot, or is corrupted.
@@ -120,7 +121,7 @@ func (s *Snapshot) Release() {
 //
 // From the first entry of format 2 on, the snapshot has a different magic, and the recent deltas precede the last record. From
 // the first entry of format 3 on, the magic changes again, and clients have owners. Format 4 adds devices, format 5 the state of
-// two-phase commits, and format 7 tallies. Builds that do not support such entries are never given such a snapshot. The
+// two-phase commits, and format 7 tallies ([Tally]). Builds that do not support such entries are never given such a snapshot. The
 // ledger of a region has its own magic within format 7, and ends with record 23. Format 8 adds hashes to tallies and decisions.
 // It has no magic of its own, because older builds reject those fields as unknown.
 //

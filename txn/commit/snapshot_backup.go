@@ -9,7 +9,7 @@ const SlotState = 0
 
 // Detach removes from a snapshot the data that is specific to its cluster: the silos that deltas are kept for, those deltas, and
 // the slot claims. Another cluster can start from the rest, provided that its variables already include those deltas. A region
-// loses its origin, and serves no global variable until a [SetRegion] begins a new origin.
+// loses its [Origin], and serves no global variable until a [SetRegion] begins a new origin.
 func (s *Snapshot) Detach() {
 	s.detached = true
 	s.region.Founded = false

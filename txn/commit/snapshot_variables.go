@@ -10,8 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file writes and reads the snapshot records of variables: the writer states, the outbox (variables_outbox.go), and the recent
-// deltas (variables_recent.go). The readers reject records that are out of order.
+// This file writes and reads the snapshot records of variables: the writer states (variables.go), the outbox (variables_outbox.go),
+// and the recent deltas (variables_recent.go). The readers reject records that are out of order.
 
 // capturedVariables is the variables part of a snapshot.
 type capturedVariables struct {

@@ -10,10 +10,10 @@ import (
 // This file finishes two-phase commits whose Router has crashed. Coordinator.Tend in txn/host runs it periodically. Each run is
 // one recovery pass.
 //
-// As a participant, the ledger asks the coordinating ledger about each old prepare: see Overdue and Recover. The inquiry is an
-// Abort command. The coordinating ledger logs the abort unless it has committed, so a router that is merely slow cannot commit
-// afterwards. The participant then logs a Finish, which commits only if the coordinating ledger's result has Decided set. A
-// coordinating ledger that does not answer is asked again.
+// As a participant, the ledger asks the coordinating ledger about each old prepare (a vote to commit that still awaits its
+// outcome): see Overdue and Recover. The inquiry is an Abort command. The coordinating ledger logs the abort unless it has
+// committed, so a router that is merely slow cannot commit afterwards. The participant then logs a Finish, which commits only if
+// the coordinating ledger's result has Decided set. A coordinating ledger that does not answer is asked again.
 //
 // As a coordinating ledger, the ledger resends Finish to the participants of each commit, and logs Settled once all have
 // answered: see Settle. Only then does it forget the commit. Logs.Ask appends entries, and the reply to a failed request has no

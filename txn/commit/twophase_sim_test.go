@@ -651,7 +651,7 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 			w.reuse = true
 			w.router.faults.noSums = true
 		},
-		"logged abort":              inLedgers(func(f *faults) { f.answerUnlogged = true }),
+		"logged abort":              inLedgers(func(f *faults) { f.skipAbortRecord = true }),
 		"abort in every ledger":     func(w *twoPhaseWorld) { w.router.faults.askLedgerZeroOnly = true },
 		"validation of reads":       func(w *twoPhaseWorld) { w.skipValidation = true },
 		"validation minds prepares": inLedgers(func(f *faults) { f.validateIgnoresPrepares = true }),

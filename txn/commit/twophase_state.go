@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// This file holds one ledger's state for two-phase commit, and twophase_decider.go contains the rules that change it. A prepare
-// locks the states that it reads and writes until it is finished. Its transaction may already have committed at the coordinating
-// ledger, so readers call the Await methods first.
+// This file holds one ledger's state for two-phase commit, and twophase_decider.go contains the rules that change it. A prepare (a
+// transaction that this ledger has voted to commit) locks the states that it reads and writes until it is finished. It
+// may already have committed at the coordinating ledger, so readers call the Await methods first.
 
 // twoPhase is what a ledger knows about transactions that span several ledgers: its votes as a participant, and its commits as
 // the coordinating ledger. The zero value is empty.
@@ -88,7 +88,7 @@ func (s *twoPhase) decide(c Conclude) {
 
 func (s *twoPhase) settle(a Attempt) { delete(s.decided, a) }
 
-// forgetCommits drops the commits and the tallies, when no other ledger is left to ask for them.
+// forgetCommits drops the commits and the tallies ([Tally]), when no other ledger is left to ask for them.
 func (s *twoPhase) forgetCommits() {
 	s.decided = nil
 	s.tallies = nil

@@ -11,7 +11,7 @@ import (
 
 // This file turns a decision's operations on variables into deltas, by calling the functions in Config. decider.decide calls
 // effectsOf before it changes anything, so an error refuses the whole transaction. variables.commit then installs the result. The
-// writer state of a variable is what the ledger's actor must remember to create its next delta.
+// writer state of a variable is what the ledger's actor (its replica id) must remember to create its next delta.
 
 // effects are the results of a decision's operations, computed before anything is changed.
 type effects struct {

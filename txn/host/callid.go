@@ -13,20 +13,21 @@ import (
 // transaction continues with the following attempt number, so that its predecessor looks like an aborted attempt to all
 // participants.
 
-// reportResultToTurn tells the turn that began a transaction how it has ended.
+// reportResultToTurn tells the turn that began a transaction how it has ended. That includes whether the transaction had the call's
+// id (OwnedID), and how many attempt numbers the turn has used under that id (Used).
 func reportResultToTurn(x *execution, root grainhost.Root) {
 	if root.Turn == nil {
 		return
 	}
 
-	x.ending.OwnedID = root.Own
-	x.ending.Used = root.Used
+	x.result.OwnedID = root.Own
+	x.result.Used = root.Used
 	if x.hasCallID {
 		x.txnMu.Lock()
-		x.ending.Used = x.txn.Attempt().N - root.After
+		x.result.Used = x.txn.Attempt().N - root.After
 		x.txnMu.Unlock()
 	}
-	root.Turn.Ended(&x.ending)
+	root.Turn.Ended(&x.result)
 }
 
 // lastAttemptOf returns the last attempt that one execution of a call may make, if that execution numbers its attempts from
@@ -58,7 +59,7 @@ func resultForAttempt(s *submission, r commit.Result) commit.Result {
 
 	switch r.Code {
 	case commit.Forgotten:
-		s.Gone(s.decision.Attempt.ID.Client)
+		s.Gone(s.decision.Attempt.ID.Client) // drops the ended client number, so that the next attempt registers a new one
 		r = commit.Result{Code: commit.Conflict}
 	case commit.Aborted, commit.Refused: // Only the new id is unusable, and the next attempt gets another.
 		r = commit.Result{Code: commit.Conflict}

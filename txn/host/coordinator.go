@@ -22,9 +22,9 @@ import (
 )
 
 // This file contains the Coordinator, and the retry loop of a transaction. Atomic runs on the caller's goroutine: begin gives the
-// transaction an id and an age, and execute makes attempts. Each attempt runs the function, and is then submitted (submit.go) or
-// abandoned. Its commit.Verdict determines whether to return or to retry. serial.go, plan.go and readonly.go add steps for
-// transactions that conflict, have a plan, or only read.
+// transaction an id and an age (a timestamp), and execute makes attempts. Each attempt runs the function, and is then submitted
+// (submit.go) or abandoned. Its commit.Verdict determines whether to return or to retry. serial.go, plan.go and readonly.go add
+// steps for transactions that conflict, declare their grains in advance (have a plan), or only read.
 
 // Config configures a coordinator.
 type Config struct {
@@ -83,9 +83,9 @@ type Coordinator struct {
 	attempts map[commit.Attempt]*runningAttempt
 	ended    recentOutcomes // recent outcomes, for participants that ask
 
-	lifetimeCtx context.Context
-	cancel      context.CancelFunc
-	settleTasks backoff.Tasks // the goroutines that wait for the outcomes of submitted transactions
+	lifetimeCtx  context.Context
+	cancel       context.CancelFunc
+	outcomeTasks backoff.Tasks // the goroutines that wait for the outcomes of submitted transactions
 
 	counts counts
 	faults faults
@@ -104,7 +104,7 @@ type faults struct {
 
 // runningAttempt is an attempt whose outcome is not known.
 type runningAttempt struct {
-	branch     *link.Branch
+	branch     *link.Branch // the attempt's context, which its calls carry
 	stop       context.CancelCauseFunc
 	keepsLocks atomic.Bool // the attempt is submitted, but keeps its locks
 }
@@ -145,10 +145,10 @@ func New(c Config) *Coordinator {
 
 // Stop gives up on the outcomes that are still unknown, and waits for the goroutines that were asking for them.
 func (c *Coordinator) Stop() {
-	c.settleTasks.Close()
+	c.outcomeTasks.Close()
 	c.cancel()
 	c.Leader.Stop()
-	c.settleTasks.Wait()
+	c.outcomeTasks.Wait()
 }
 
 // propose appends one command to the log and returns its result.
@@ -212,7 +212,7 @@ func storeMax(dest *atomic.Uint64, n uint64) {
 
 // Atomic runs a transaction. initiator is the turn in which it is begun, or nil outside of any turn.
 func (c *Coordinator) Atomic(ctx context.Context, closure wire.Closure, initiator grainhost.Opener) error {
-	if outer := wire.BlockOf(ctx); outer != nil {
+	if outer := wire.BlockOf(ctx); outer != nil { // ctx already carries a transaction, so the function becomes part of it
 		return link.BranchOf(outer).Run(ctx, closure.Run)
 	}
 
@@ -227,9 +227,9 @@ func (c *Coordinator) Atomic(ctx context.Context, closure wire.Closure, initiato
 	return runTransaction(ctx, c, closure, initiator, root)
 }
 
-// runTransaction runs a new transaction, as part of the call that root identifies.
+// runTransaction runs a new transaction, as part of the external call (one that no grain has made) that root identifies.
 func runTransaction(ctx context.Context, c *Coordinator, closure wire.Closure, initiator grainhost.Opener, root grainhost.Root) error {
-	ctx, cancel := link.Bounded(ctx)
+	ctx, cancel := link.Bounded(ctx) // adds the default timeout if ctx has no deadline
 	defer cancel()
 	x, err := c.begin(ctx, closure, initiator, root)
 	if err != nil {
@@ -244,12 +244,12 @@ func runTransaction(ctx context.Context, c *Coordinator, closure wire.Closure, i
 	case wire.AsksAbout(err, wire.BlockID(x.id)): // the caller gets the id, so the ledger must keep the outcome
 		c.recordInDoubt(x.id)
 	default:
-		c.Answer(wire.BlockID(x.id))
+		c.Answer(wire.BlockID(x.id)) // acknowledges the outcome, so that the ledger may forget it
 	}
 	return err
 }
 
-// execute makes attempts until the transaction has ended.
+// execute makes attempts until the transaction has ended. If ctx has ended, wire.MarkEnded makes the error match ctx.Err() too.
 func (x *execution) execute(ctx context.Context) error {
 	outcomeCount := &x.counts.aborted
 	defer func() { outcomeCount.Add(1) }()
@@ -269,22 +269,22 @@ func (x *execution) execute(ctx context.Context) error {
 		observe(x, ticket)
 
 		switch v.Action {
-		case commit.Answer:
+		case commit.Answer: // the transaction has committed, by this attempt or by an earlier one
 			outcomeCount = &x.counts.committed
 			if v.Committed {
-				x.ending = x.submitted
+				x.result = x.resultIfCommitted
 				return nil
 			}
 
-			x.ending.Committed = true
+			x.result.Committed = true
 			return x.restoreReply(v)
 		case commit.InDoubt:
 			outcomeCount = &x.counts.unknown
-			x.ending.Committed = true
+			x.result.Committed = true
 			return &wire.InDoubt{ID: wire.BlockID(x.id)}
 		case commit.Fail:
 			if x.funcErr != nil { // the function's own error
-				return wire.Undone(x.funcErr)
+				return wire.Undone(x.funcErr) // also matches wire.ErrAborted if its cause was not executed, and may succeed later
 			}
 
 			// If only its id caused the failure, the transaction continues under a new id.
@@ -309,25 +309,25 @@ type execution struct {
 	clientTxn *Guest // nil unless a silo runs the transaction for a client
 	id        commit.ID
 	call      commit.Attempt // the external call that the transaction is part of; N is the last attempt of that call's execution
-	// The ledger may forget the outcomes of this client's ids up to answeredUpTo, if the client number is not this node's.
-	answeredUpTo uint64
-	hasCallID    bool       // the id is that of an external call
-	keepsReply   bool       // the ledger keeps the transaction's value as the reply of that call
-	txnMu        sync.Mutex // guards txn, which calls that outlive an earlier attempt may still reach
-	txn          *commit.Block
-	funcErr      error // the function's error, if that error ends the transaction
-	retries      int
-	afterPos     uint64 // the position up to which replicas apply the ledger before they prepare the transaction's operations
+	// The ledger may forget the outcomes of this client's ids up to acknowledgedUpTo, if the client number is not this node's.
+	acknowledgedUpTo uint64
+	hasCallID        bool       // the id is that of an external call
+	keepsReply       bool       // the ledger keeps the transaction's value as the reply of that call
+	txnMu            sync.Mutex // guards txn, which calls that outlive an earlier attempt may still reach
+	txn              *commit.Block
+	funcErr          error // the function's error, if that error ends the transaction
+	retries          int
+	afterPos         uint64 // the position up to which replicas apply the ledger before they prepare the transaction's operations
 	// yieldFor is the next attempt, if the initiator's turn still has to be released for it. waitForSerializer releases the turn,
-	// because Opener.Yield would wound the attempt that holds the serializer (serial.go).
+	// because Opener.Yield would wound (abort) the attempt that holds the serializer (serial.go).
 	yieldFor commit.Holder
 	ticket   *serialTicket // the current attempt's ticket for the serializer, until the attempt is submitted or over
-	// submitted is the result that the last decision has if it commits. ending is the final result of the transaction.
-	submitted, ending grainhost.Ending
-	cancellations     link.Cancellations
+	// resultIfCommitted is the result that the last decision has if it commits. result is the final result of the transaction.
+	resultIfCommitted, result grainhost.Ending
+	cancellations             link.Cancellations
 	// callSilo is the coordinator of the silo that serves call, if that is another node. See parts.go.
-	callSilo    *Coordinator
-	isAnnounced bool // callSilo has recorded in the ledger that the call makes changes: see announceChanges
+	callSilo         *Coordinator
+	changesAnnounced bool // callSilo has recorded in the ledger that the call makes changes: see announceChanges
 	readOnlyState
 	planState
 
@@ -373,14 +373,14 @@ func (c *Coordinator) begin(ctx context.Context, closure wire.Closure, initiator
 	var previousAttempts uint32
 	switch {
 	case closure.ReadOnly:
-	case root.Own:
+	case root.Own: // the transaction takes the call's id, and continues after the attempts made under it so far
 		previousAttempts = root.After + root.Used
 		x.id = commit.ID(root.ID)
 		x.hasCallID = true
 		x.keepsReply = !root.NoReply
-		x.answeredUpTo = root.Answered
+		x.acknowledgedUpTo = root.Answered
 
-		if !root.Within.IsZero() {
+		if !root.Within.IsZero() { // the call is itself part of another call
 			x.call = lastAttemptOf(root.Within.ID, root.Within.N)
 		}
 	case !root.ID.IsZero(): // any other transaction that the call has caused
@@ -398,15 +398,16 @@ func (c *Coordinator) begin(ctx context.Context, closure wire.Closure, initiator
 		x.id = s.next()
 	}
 
+	// HeadStart makes a transaction older if hooks are waiting for it, so that it wins over the transactions that wait for them.
 	ts := commit.Timestamp{Time: c.clock.at(c.Now().Add(-grainhost.HeadStart(ctx))), Client: x.id.Client, Seq: x.id.Seq}
 	x.txn = x.first.txn.Init(x.id, ts, previousAttempts)
 	return x, nil
 }
 
-// attempt runs the function once, and ends in one of three ways. If the function has succeeded and the attempt is not doomed, it
-// is submitted. If the function has failed by itself, its error ends the transaction, but only if everything that it has read is
-// valid. Otherwise the attempt is abandoned, and the transaction runs again unless the caller's context has ended, or the
-// function has failed and another attempt would be doomed too.
+// attempt runs the function once, and ends in one of three ways. If the function has succeeded and the attempt is not doomed
+// (certain to abort), it is submitted. If the function has failed by itself, its error ends the transaction, but only if everything
+// that it has read is valid. Otherwise the attempt is abandoned, and the transaction runs again unless the caller's context has
+// ended, or the function has failed and another attempt would be doomed too.
 func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *serialTicket) commit.Verdict {
 	x.funcErr = nil
 	x.ticket = ticket
@@ -424,10 +425,10 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 
 	branch.Mode, branch.Copies = x.mode(), x.copies
 	if x.planned && x.retries == 0 && x.mayReleaseEarly() {
-		branch.PassOwn = x.planner.PassOwn
+		branch.PassOwn = x.planner.PassOwn // releases the lock of the initiator's own grain early
 	}
 	if ticket != nil {
-		branch.Lane = ticket
+		branch.Lane = ticket // lets the attempt release the serializer when it begins to wait
 	}
 
 	name := branch.Holder.Attempt
@@ -448,7 +449,7 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 	}
 
 	if x.initiator != nil {
-		x.initiator.Open(branch)
+		x.initiator.Open(branch) // from here on, the transaction holds the initiator's turn
 	}
 
 	err := x.run(branch.Enter(attemptCtx), branch)
@@ -509,7 +510,7 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 // attemptContext returns the context of an attempt. A wound ends it, unless the attempt is submitted.
 func (x *execution) attemptContext(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	if x.initiator != nil {
-		return x.initiator.Below(ctx)
+		return x.initiator.Below(ctx) // like context.WithCancelCause
 	}
 	return context.WithCancelCause(ctx)
 }
@@ -592,8 +593,9 @@ func (x *execution) restoreReply(v commit.Verdict) error {
 	return x.closure.Restore(x.initiator.Result(), v.Reply)
 }
 
-// prepareRetry prepares the next attempt. It backs off from the second retry on, and takes a new cut if one is needed. It also
-// releases and reacquires the initiator's turn, so that an older transaction that waits for the turn can proceed.
+// prepareRetry prepares the next attempt. It backs off from the second retry on, and takes a new cut (a snapshot to read from) if
+// one is needed. It also releases and reacquires the initiator's turn, so that an older transaction that waits for the turn can
+// proceed.
 func (x *execution) prepareRetry(ctx context.Context, v commit.Verdict) error {
 	x.retries++
 	recordRetry(x)

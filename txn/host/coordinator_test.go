@@ -197,7 +197,7 @@ func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 		said, err := c.Outcome(bounded(t, 10*time.Second), doubt.ID)
 		require.NoError(t, err)
 		close(let)
-		c.settleTasks.Wait()
+		c.outcomeTasks.Wait()
 		_, _, committed = d.ledger.Get(commit.StateKey{Grain: wire.NewID("k", "x"), State: 1})
 
 		return said, committed
@@ -539,10 +539,10 @@ func TestNoGoroutineJoinsThoseThatStopWaitsFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := coordinator(t, faults{})
 		began := time.Now()
-		c.settleTasks.Go(func() { time.Sleep(time.Second) })
+		c.outcomeTasks.Go(func() { time.Sleep(time.Second) })
 		go func() {
 			<-c.lifetimeCtx.Done()
-			c.settleTasks.Go(func() { time.Sleep(time.Minute) })
+			c.outcomeTasks.Go(func() { time.Sleep(time.Minute) })
 		}()
 
 		c.Stop()

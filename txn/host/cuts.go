@@ -52,7 +52,7 @@ const (
 // snapshots of variables) to that position. maxDeltaBytes bounds the deltas, in bytes. The caller has made sure that the ledger
 // is current.
 //
-// The reply is commit.NoCut if the values are too large, or if a prepare writes one of them.
+// The reply is commit.NoCut if the values are too large, or if a transaction that is prepared for two-phase commit writes one of them.
 func (c *Cuts) Take(ledger *commit.Ledger, r *link.LeaderRequest, maxDeltaBytes int) *link.LeaderReply {
 	values, since, ok := ledger.Cut(r.Reads, r.Copies, maxDeltaBytes)
 	if !ok {

@@ -129,9 +129,9 @@ func (c *Coordinator) Position(ctx context.Context, ledger int) (uint64, error) 
 	return c.positionAfter(ctx, ledger)
 }
 
-// positionAfter is like Position, but also waits for the prepares that write the states in reads. It asks the leader for a
-// validation, because the answer to a check contains the position. The check refers to a position in the future, so it always
-// holds.
+// positionAfter is like Position, but also waits for the prepared transactions that write the states in reads. It asks the leader for a
+// validation, because the answer to a check (a test that a variable is unchanged since some position) contains the position. The
+// check refers to a position in the future, so it always holds.
 func (c *Coordinator) positionAfter(ctx context.Context, ledger int, reads ...commit.Read) (uint64, error) {
 	alwaysTrue := commit.Check{Variable: wire.NewID(locationsKind, ""), At: math.MaxInt64} // the answer to a check has the position
 	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Ledger: ledger, Reads: reads, Checks: []commit.Check{alwaysTrue}})

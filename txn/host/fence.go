@@ -10,12 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Directory.Blocks, which this file uses, is the silo's transaction coordinator.
-//
 // A backfill is a background pass over the stored states of a kind. It calls Fence before it lists the states of the slots that
 // its silo holds. Otherwise a silo that held one of these slots earlier could still save a state that the list has missed. Each
-// save reads the claim of its slot, so it fails once the claim is rewritten. If saved states are spread over several ledgers
-// (commit.Router.Whole), a slot's claim is in the slot's ledger, or in each ledger if each grain's first call chooses its slot.
+// save reads the claim of its slot (the record with the fencing token of the slot's holder), so it fails once the claim is
+// rewritten. If saved states are spread over several ledgers (commit.Router.Whole), a slot's claim is in the slot's ledger, or in
+// each ledger if each grain's first call chooses its slot.
 
 // maxClaimsPerBatch is how many claims fit into a batch, even with the longest possible name of a kind.
 const maxClaimsPerBatch = 64
@@ -24,6 +23,7 @@ const maxClaimsPerBatch = 64
 // claims (see [States]). tokens holds the new token of each slot. Fence returns when this silo's reads see everything that the
 // earlier holders have saved.
 func (d Directory) Fence(ctx context.Context, kind string, tokens map[int]uint64) error {
+	// d.Blocks is the silo's transaction coordinator.
 	layout, slots := d.Blocks.Leader.Ledgers, slices.Sorted(maps.Keys(tokens))
 	if !layout.Whole {
 		if err := d.CatchUp(ctx); err != nil {

@@ -34,10 +34,10 @@ type Guest struct {
 
 // AtomicFor runs a client's transaction.
 func (c *Coordinator) AtomicFor(ctx context.Context, g Guest) error {
-	ctx, cancel := link.Bounded(ctx)
+	ctx, cancel := link.Bounded(ctx) // adds the default timeout if ctx has no deadline
 	defer cancel()
 
-	x := &execution{Coordinator: c, closure: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), answeredUpTo: g.Answered, clientTxn: &g}
+	x := &execution{Coordinator: c, closure: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), acknowledgedUpTo: g.Answered, clientTxn: &g}
 	x.expectsNoChange = g.ReadOnly
 	x.txn = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now().Add(g.Younger)), Client: x.id.Client, Seq: x.id.Seq})
 

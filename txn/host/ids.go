@@ -70,7 +70,8 @@ func (c *Coordinator) seriesOf(client uint64) (*series, *currentSeries) {
 	return nil, nil
 }
 
-// Answered implements grainhost.Coordinator.
+// Answered returns the sequence number up to which all ids of a client number are acknowledged, or 0 if that number is not one of
+// this node's newest. It implements grainhost.Coordinator.
 func (c *Coordinator) Answered(client uint64) uint64 {
 	if s, _ := c.seriesOf(client); s != nil {
 		return s.acknowledged.upTo.Load()
@@ -233,7 +234,7 @@ func confirmCommands(c commit.Confirm) []commit.Command {
 func (x *execution) confirmation(client uint64) commit.Confirm {
 	c := commit.Confirm{Client: client, UpTo: x.Answered(client)}
 	if client == x.id.Client {
-		c.UpTo = max(c.UpTo, x.answeredUpTo)
+		c.UpTo = max(c.UpTo, x.acknowledgedUpTo)
 	}
 	return c
 }

@@ -21,8 +21,8 @@ func (c *Coordinator) recordInDoubt(id commit.ID) {
 	}
 }
 
-// isOpen reports whether an id belongs to a transaction of this silo that is running, or has not begun.
-func (c *Coordinator) isOpen(id commit.ID) bool {
+// isUnfinished reports whether an id belongs to a transaction of this silo that is running, or has not begun.
+func (c *Coordinator) isUnfinished(id commit.ID) bool {
 	s := c.txnSeries.Load()
 	if s == nil || s.client != id.Client {
 		return false
@@ -45,15 +45,15 @@ func (c *Coordinator) MayInquire(ctx context.Context, id commit.ID) error {
 	}
 
 	// Displaces reports that the id is so far ahead that the inquiry would make the ledger forget earlier outcomes.
-	if !c.usesRouter() && c.Replica.Displaces(id) || c.isOpen(id) || c.isOpenElsewhere(ctx, id) {
+	if !c.usesRouter() && c.Replica.Displaces(id) || c.isUnfinished(id) || c.isUnfinishedElsewhere(ctx, id) {
 		return fmt.Errorf("transaction %v belongs to a silo, and has not ended. Ask again later: %w", id, wire.ErrNotExecuted)
 	}
 
 	return nil
 }
 
-// isOpenElsewhere asks all live silos whether the id belongs to one of their transactions that has not returned: see Status.
-func (c *Coordinator) isOpenElsewhere(ctx context.Context, id commit.ID) bool {
+// isUnfinishedElsewhere asks all live silos whether the id belongs to one of their transactions that has not returned: see Status.
+func (c *Coordinator) isUnfinishedElsewhere(ctx context.Context, id commit.ID) bool {
 	if s, _ := c.seriesOf(id.Client); s != nil || c.Views == nil || c.Views.Current() == nil {
 		return false
 	}

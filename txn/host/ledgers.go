@@ -35,6 +35,8 @@ func (c *Coordinator) routerForMembership(t *view.Table) commit.Router {
 
 	format := c.Format()
 
+	// With Whole, a grain's ledger also stores its saved states, journals and reminders. Zero is the replica of ledger 0. With Counts
+	// and Hashes, the ledgers count and hash the transactions that they have in common.
 	return commit.Router{
 		Ledgers: c.Leader.Ledgers.Count, Whole: c.Leader.Ledgers.Whole, Zero: c.Replica, Of: ledgerOf,
 		Counts: format >= commit.TallyFormat, Hashes: format >= commit.TallyHashFormat,
@@ -48,6 +50,7 @@ func (c *Coordinator) routerForReads(reads []commit.Read) (commit.Router, error)
 	router := c.routerForMembership(t)
 	for _, r := range reads {
 		kind := r.Key.Grain.Kind()
+		// seam.IsKind matches the kinds of the records about files, which no silo hosts as grains.
 		if _, isHosted := c.Kinds[kind]; !isHosted && c.Kinds != nil && !t.Knows(kind) && !seam.IsKind(kind) && router.LedgerOf(r.Key) != 0 {
 			return router, fmt.Errorf("silo %s knows no silo that hosts %.100s: %w", c.Addr, kind, wire.ErrNotExecuted)
 		}
@@ -80,7 +83,7 @@ func (c *Coordinator) doRouted(ctx context.Context, r *link.LeaderRequest) (*lin
 			return nil, err
 		}
 
-		if r.Cut != (commit.ID{}) {
+		if r.Cut != (commit.ID{}) { // the request asks for a cut, a consistent snapshot of the states
 			cut := router.Cut(&ledgerClient{leader: c.Leader, ctx: ctx, copies: r.Copies, cut: r.Cut}, r.Reads, r.Checks)
 			return &link.LeaderReply{Status: link.LeaderOK, Cut: cut.Cut, Stale: cut.Stale, Since: cut.Since}, cut.Err
 		}
@@ -246,7 +249,7 @@ type ledgerClient struct {
 	leader        *link.Leader
 	cut           commit.ID // the transaction for which cuts are taken
 	ctx           context.Context
-	copies        []commit.Check   // sent together with the checks
+	copies        []commit.Check   // the positions of the transaction's snapshots of variables; sent together with the checks
 	seenPositions *ledgerPositions // raised by each entry; may be nil
 
 	mu      sync.Mutex

@@ -43,7 +43,7 @@ const (
 	inLedger, atProvider, moving = "ledger", "provider", "moving"
 )
 
-// locationKeys returns the keys of a kind's location and of its enrolment. The enrolment is not a claim of a slot, but it is
+// locationKeys returns the keys of a kind's location and of its enrolment. The enrolment has nothing to do with slots, but it is
 // stored under commit.SlotState, because backups omit the records with that state number.
 func locationKeys(kind string) []commit.StateKey {
 	id := wire.NewID(locationsKind, kind)
@@ -60,7 +60,7 @@ func HomeOf(w commit.Write) (kind string, ok bool) {
 // first load.
 func (p *Providers) MayBeOutside(kind string) bool {
 	location, _ := p.location(kind)
-	from, _ := Ends(p.configured, kind)
+	from, _ := Ends(p.configured, kind) // the configured provider, or the source of a configured move
 	return location != inLedger && (location != "" || from != state.Ledger)
 }
 
@@ -198,7 +198,7 @@ func (p *Providers) membership() *view.Table {
 	if p.Host == nil {
 		return &view.Table{}
 	}
-	return p.Host.Standing().Table()
+	return p.Host.Standing().Table() // Standing tracks which slots this silo may serve
 }
 
 // enrol adds this incarnation to the migrating silos, and drops the migrating silos that have left. It begins the move if all

@@ -21,10 +21,10 @@ import (
 // Tend does the periodic maintenance of a ledger in a cluster with several ledgers, whenever this silo leads that ledger. It
 // returns when ctx ends.
 //
-// The silo that routes a transaction may die between its two phases. So at each tick, Recover asks the coordinating ledger of
-// each old prepare, which logs an abort unless it has a commit, and finishes the prepare accordingly. Settle tells the other
-// ledgers again of the commits that were decided here, so that this ledger can forget them. Both only pass on what a coordinating
-// ledger has logged, so a silo that wrongly believes that it leads does no harm.
+// The silo that routes a transaction may die between its two phases. So at each tick, Recover asks the coordinating ledger of each
+// old prepare (a vote to commit that awaits its outcome). That ledger logs an abort unless it has a commit, and Recover finishes
+// the prepare accordingly. Settle tells the other ledgers again of the commits that were decided here, so that this ledger can
+// forget them. Both only pass on what a coordinating ledger has logged, so a silo that wrongly believes that it leads does no harm.
 func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledger, isLeader func() bool) {
 	ledgers := &ledgerClient{leader: c.Leader, ctx: ctx}
 	recovery := commit.Recovery{Router: c.router(), Replica: replica}
@@ -58,7 +58,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 
 	for {
 		if c.Views != nil {
-			c.Views.Lull.Await(ctx.Done())
+			c.Views.Lull.Await(ctx.Done()) // waits while an in-memory test skips idle time
 		}
 
 		select {

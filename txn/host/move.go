@@ -16,7 +16,7 @@ import (
 // This file moves the states of a kind between providers while grains use them. Providers.locate returns a Move if Config.States
 // has a state.Move that is not done. Each load then moves the grain's values. The backfill (cluster/internal/backfill), a
 // background pass over all stored states of the kind, calls Advance, empties the old provider, and calls Finish. The progress is
-// in the kind's location and enrolment: see locations.go.
+// in the kind's location and in its enrolment, the list of the silos that are configured for the move: see locations.go.
 
 // Move is the provider of a kind whose states are moving from one provider to another.
 //
@@ -121,7 +121,7 @@ func (m *Move) Load(ctx context.Context, owner state.Owner, fields []state.Field
 // provider.
 func (m *Move) moveRecord(ctx context.Context, owner state.Owner, f state.Field, old state.Record, destVersion string) (state.Record, error) {
 	// A silo that was stalled before its loads may have been left out of a later move.
-	host := m.providers.Host // Resume fails if this silo no longer holds the slot under that token
+	host := m.providers.Host // Resume fails if this silo no longer holds the slot under that fencing token
 	if err := host.Standing().Resume(host.Now(), view.Grant{Kind: m.kind, Slot: owner.Slot, Token: owner.Token}); err != nil {
 		return state.Record{}, err
 	}

@@ -9,14 +9,14 @@ import (
 )
 
 // A coordinator notifies the silos of an attempt's participants when the attempt is submitted, and how it has ended. The
-// participants then release their locks, and keep or drop their tentative versions. A participant that misses a notice asks: see
-// Coordinator.Status.
+// participants then release their locks, and keep or drop their tentative (uncommitted) versions. A participant that misses a
+// notice asks: see Coordinator.Status.
 
-// notifyParticipants sends a notice to every silo that the attempt has involved. The notice may be late or lost, in which case
-// the next attempt at a grain continues with the tentative version.
+// notifyParticipants sends a notice to every silo that the attempt of branch has involved. The notice may be late or lost, in which
+// case the next attempt at a grain continues with the tentative version.
 func (c *Coordinator) notifyParticipants(branch *link.Branch, n link.Notice) {
 	var buf [4]string
-	nodes := append(buf[:0], c.Addr) // the attempt may have been wounded at the initiator's silo, even if no participant is there
+	nodes := append(buf[:0], c.Addr) // the attempt may have been wounded at the silo where it began, even if no participant is there
 	branch.With(func(b *commit.Block) {
 		// Participants that have released their locks early need not be notified of the submission.
 		nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted)

@@ -24,11 +24,12 @@ type Attempt struct {
 	Records []commit.Record
 
 	Retry   bool // it was not the transaction's first attempt
-	Wounded bool
+	Wounded bool // it was aborted in favor of an older transaction
 	Queued  bool // it has waited for serial execution
 }
 
-// observe reports the attempt that has just ended to Config.Placement. The ticket may be nil.
+// observe reports the attempt that has just ended to Config.Placement. Its ticket for serial execution may
+// be nil.
 func observe(x *execution, ticket *serialTicket) {
 	if x.Placement == nil {
 		return

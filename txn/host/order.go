@@ -11,9 +11,9 @@ import (
 )
 
 // This file runs at the leader of a ledger, before entries reach the Raft log (cluster/silo/internal/ledgers). Submit asks the
-// ledger which tentative versions a decision has read, and delays ("holds back") the decision until the decisions that create
-// those versions are queued, which means passed to the [Log]. A timer releases the decisions that have waited too long, or wait
-// for each other in a cycle.
+// ledger which uncommitted versions a decision (a commit record) has read, and delays ("holds back") the decision until the
+// decisions that create those versions are queued, which means passed to the [Log]. A timer releases the decisions that have waited
+// too long, or wait for each other in a cycle.
 
 // chainWaitFactor is how many times longer a decision waits if the decision that it depends on has arrived, but is held back
 // itself.
@@ -52,10 +52,11 @@ type waiter[E any] struct {
 // isOrdered reports whether an entry that begins with a command goes through Order.
 func isOrdered(c commit.Command) bool {
 	_, isFinish := c.(commit.Finish)
-	return isFinish || mayReadUndecided(commit.ShareOf(c))
+	return isFinish || mayReadUndecided(commit.ShareOf(c)) // ShareOf returns the part of a decision that the command carries
 }
 
-// mayReadUndecided reports whether a decision may have read a version that is not decided.
+// mayReadUndecided reports whether a decision may have read a version that is not decided. A save (a write of durable state outside
+// of a transaction) never has.
 func mayReadUndecided(d commit.Decision) bool { return len(d.Reads) > 0 && !d.IsSave() }
 
 // Submit queues entries, each after the decisions that it depends on, and returns immediately. entries[i] corresponds to

@@ -12,14 +12,14 @@ import (
 )
 
 // This file handles queries about attempts and outcomes. Participants ask a coordinator for the status of an attempt, or wound
-// the attempt (Status, Wounded). Callers ask the ledger for the outcome of a transaction (Outcome), or of a call that is retried
-// (Resume). Such an inquiry is an entry of the log, and aborts whatever has not committed yet. Any goroutine may call these
+// (abort) the attempt (Status, Wounded). Callers ask the ledger for the outcome of a transaction (Outcome), or of a call that is
+// retried (Resume). Such an inquiry is an entry of the log, and aborts whatever has not committed yet. Any goroutine may call these
 // methods.
 
 // Status returns the status of an attempt of this coordinator, for a participant that asks. With commit.AllAttempts as the
 // attempt number, it returns NoticeRunning until the transaction has returned: see MayInquire.
 func (c *Coordinator) Status(a commit.Attempt) link.Notice {
-	if a.N == commit.AllAttempts && c.isOpen(a.ID) {
+	if a.N == commit.AllAttempts && c.isUnfinished(a.ID) {
 		return link.Notice{Kind: link.NoticeRunning, Attempt: a}
 	}
 
@@ -193,8 +193,9 @@ const attemptsPerExecution = 1 << 16
 
 // Resume asks for the outcome of a call that is retried under its id. If the call has committed, Resume returns the stored reply
 // and done. Otherwise it makes the ledger abort all earlier attempts, and returns the last aborted attempt number as after. No
-// other caller of Resume gets that number, so the attempts after it belong to this caller. If parts of the call have committed,
-// but no transaction under the call's own id, the call is resumed only if mayRerun allows it to run again.
+// other caller of Resume gets that number, so the attempts after it belong to this caller. If parts of the call (transactions that
+// it has caused, with ids of their own) have committed, but no transaction under the call's own id, the call is resumed only if
+// mayRerun allows it to run again.
 func (c *Coordinator) Resume(ctx context.Context, root wire.BlockID, mayRerun bool) (reply []byte, after uint32, done bool, err error) {
 	q := commit.Inquire{ID: commit.ID(root), Past: attemptsPerExecution}
 	if mayRerun {

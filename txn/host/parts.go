@@ -20,12 +20,12 @@ import (
 func announceChanges(ctx context.Context, x *execution, branch *link.Branch) error {
 	var hasChanges bool
 	branch.With(func(b *commit.Block) { hasChanges = b.Changes() && b.Err() == nil })
-	if !hasChanges || x.isAnnounced || !x.callSilo.hasOwners() {
+	if !hasChanges || x.changesAnnounced || !x.callSilo.hasOwners() {
 		return nil
 	}
 
 	err := commitEmptyPart(ctx, x.callSilo, x.call)
-	x.isAnnounced = err == nil
+	x.changesAnnounced = err == nil
 	return err
 }
 
@@ -36,7 +36,7 @@ func commitEmptyPart(ctx context.Context, c *Coordinator, call commit.Attempt) e
 	}
 
 	id := ids.next()
-	defer c.Answer(wire.BlockID(id))
+	defer c.Answer(wire.BlockID(id)) // acknowledges the outcome, so that the ledger may forget it
 
 	for attempt := 0; ; attempt++ {
 		sleepBeforeRetry(ctx, attempt)
@@ -48,7 +48,7 @@ func commitEmptyPart(ctx context.Context, c *Coordinator, call commit.Attempt) e
 		case r.Code == commit.Committed, r.Code == commit.AlreadyCommitted:
 			return nil
 		case r.Code == commit.Forgotten:
-			c.Gone(id.Client)
+			c.Gone(id.Client) // drops the ended client number, so that the next transaction registers a new one
 			return commit.ErrClientGone
 		default:
 			return commit.ErrCallOver

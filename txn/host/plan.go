@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A transaction with a plan declares in advance the grains that it will call. Before such an attempt runs, enterQueues releases
-// the initiator's turn, and gets the attempt a position in the queue of each grain (commit.Lines). awaitQueues then waits until
-// the attempt is first at the initiator's grain, and reacquires the turn. execution.attempt calls both. The messages are sent by
-// the Planner of package grains/host.
+// A transaction with a plan declares in advance the grains that it will call. Before such an attempt runs, enterQueues releases the
+// turn of the initiator (the grain that began the transaction), and gets the attempt a position in the queue of each grain
+// (commit.Lines). awaitQueues then waits until the attempt is first at the initiator's grain, and reacquires the turn.
+// execution.attempt calls both. The messages are sent by the Planner of package grains/host.
 
 // planState is the state that an execution keeps for a transaction with a plan.
 type planState struct {
@@ -24,7 +24,8 @@ type planState struct {
 }
 
 // mayReleaseEarly reports whether the next attempt may release locks before it is submitted. That requires a leader that orders
-// decisions ([Order]), and a function that does not wait for a client. With several ledgers, transactions keep their locks.
+// decisions ([Order], Config.Forgoes), and a function that does not wait for a client. With several ledgers, transactions keep
+// their locks.
 func (x *execution) mayReleaseEarly() bool {
 	return (x.retries == 0 || x.planned) && !x.keepsLocks && x.Silo && x.clientTxn == nil && x.Leader.Ledgers.Count == 0 && x.Forgoes()
 }
@@ -37,7 +38,7 @@ func (x *execution) enterQueues(ctx context.Context) (participants []commit.Part
 		return nil, false
 	}
 
-	x.planner.Away()
+	x.planner.Away() // releases the turn
 	var after int64
 
 	// The queues are ordered by age. If a younger attempt has gone ahead in one of them, the reply has its field Late set, and
@@ -73,7 +74,7 @@ func (x *execution) awaitQueues(ctx context.Context, branch *link.Branch, partic
 		x.notifyParticipants(branch, link.Notice{Kind: link.NoticeUnplanned, Attempt: branch.Holder.Attempt})
 	}
 
-	return x.planner.Back(ctx, branch.Holder)
+	return x.planner.Back(ctx, branch.Holder) // reacquires the turn
 }
 
 // slack returns how long the attempt's decision may wait for others to share its batch: a quarter of the time that the attempt

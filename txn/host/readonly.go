@@ -17,7 +17,7 @@ import (
 // change nothing then takes a cut (a snapshot) of what it has read (requestCut, takeCut), and its next attempt reads from that cut.
 // Other transactions, and those that get no cut, fall back to locks and an entry (useLocks).
 
-// checksFormat is the first format of entries with checks of variables and patches of states.
+// checksFormat is the first format of entries with checks of variables (validated reads) and patches of states.
 const checksFormat = 5
 
 // readOnlyState is the state that an execution keeps for attempts that only read.
@@ -132,7 +132,7 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 	}
 
 	request := &link.LeaderRequest{Op: link.OpValidate, Reads: reads, Checks: branch.Checks()}
-	widened := false // whether a check must hold from an earlier position, that of the cut, than it would with locks
+	checksMovedToCut := false // whether a check must hold from an earlier position, that of the cut, than it would with locks
 
 	// If the cut has all versions that were read, the states were current at the cut, and only the variables are left to
 	// check. That requires the cut's position in ledger 0, which is 0 if it is unknown.
@@ -143,7 +143,7 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 
 		request.Reads = nil
 		for i := range request.Checks { // the variables must be what they were at the cut
-			widened = widened || request.Checks[i].At > x.cut.Pos
+			checksMovedToCut = checksMovedToCut || request.Checks[i].At > x.cut.Pos
 			request.Checks[i].At = min(request.Checks[i].At, x.cut.Pos)
 		}
 	}
@@ -160,7 +160,7 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 	}
 
 	if willUseCut && (len(reply.Stale) > 0 || reply.Since.Changed) {
-		return x.prepareAfterConflict(reads, request.Checks, reply, widened)
+		return x.prepareAfterConflict(reads, request.Checks, reply, checksMovedToCut)
 	}
 
 	if len(reply.Stale) > 0 {
@@ -175,7 +175,7 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 		return nil
 	}
 
-	if widened { // no newer cut would follow
+	if checksMovedToCut { // no newer cut would follow
 		x.useLocks()
 	}
 
@@ -210,7 +210,8 @@ func (x *execution) mayReadCut(branch *link.Branch) (allowed bool) {
 // useLocks makes the next attempts lock what they read, and log entries.
 func (x *execution) useLocks() { x.needsEntry, x.copies, x.cut = true, nil, nil }
 
-// prepareAfterAbort prepares the attempt after one that was wounded, or saw a state change between two calls, or lost a participant.
+// prepareAfterAbort prepares the attempt after one that was wounded (aborted for an older transaction), or saw a state change
+// between two calls, or lost a participant.
 func (x *execution) prepareAfterAbort(branch *link.Branch, abortCause error) {
 	wounded := errors.Is(abortCause, commit.ErrWounded)
 	switch {
@@ -224,12 +225,13 @@ func (x *execution) prepareAfterAbort(branch *link.Branch, abortCause error) {
 }
 
 // prepareAfterConflict prepares the attempt after one whose validation has failed, and returns the conflict.
-func (x *execution) prepareAfterConflict(reads []commit.Read, checks []commit.Check, reply *link.LeaderReply, widened bool) error {
+func (x *execution) prepareAfterConflict(reads []commit.Read, checks []commit.Check, reply *link.LeaderReply, checksMovedToCut bool) error {
 	if reply.Since.Changed && x.copies == nil && x.closure.ReadOnly {
 		x.copies = &link.Copies{}
 	}
 
-	x.requestCut(reads, checks, len(reply.Stale) > 0 || widened) // a conflict on a variable alone does not count, because locks would not help with it
+	// A conflict on a variable alone does not count as a failure, because locks would not help with it.
+	x.requestCut(reads, checks, len(reply.Stale) > 0 || checksMovedToCut)
 	x.afterPos = max(x.afterPos, reply.Since.Pos)
 	if reply.Since.Missed {
 		x.checksInconclusive, x.copies, x.cut = true, nil, nil

@@ -15,7 +15,7 @@ import (
 // the serializer when it is submitted or over. It does so early if it waits for another node or a commit, or after
 // tuning.Values.LaneTime.
 
-// serializer lets the attempts of one coordinator run one after another, each until it is submitted. Then they do not wound
+// serializer lets the attempts of one coordinator run one after another, each until it is submitted. Then they do not wound (abort)
 // each other. It only decides which attempt waits: locks and validation work as without it.
 //
 // Serial execution uses one CPU, so it is on only while it pays off. It switches on when more than a quarter of the attempts are
@@ -202,8 +202,8 @@ func (s *serializer) switchOff(attempts int) {
 }
 
 // usesSerializer reports whether the transaction's attempts count for serial execution, and wait for it. Three kinds of
-// transaction do not: planned ones have an order of their own, read-only ones keep no locks, and the function of a [Guest] runs
-// on a client.
+// transaction do not: those that declare their grains in advance (plan.go) have an order of their own, read-only ones keep no
+// locks, and the function of a [Guest] runs on a client.
 func (x *execution) usesSerializer() bool {
 	return x.Silo && x.clientTxn == nil && x.planner == nil && !x.expectsNoChange && tuning.Get().LaneTime > 0
 }

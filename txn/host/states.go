@@ -162,7 +162,7 @@ func (s *States) recordSave(c *claim, outcomeKnown bool) {
 	defer c.mu.Unlock()
 
 	c.upTo = s.Blocks.decidedPos.Load()
-	if !outcomeKnown || !s.Blocks.Late() { // leaders of earlier releases do not report their position
+	if !outcomeKnown || !s.Blocks.Late() { // Late is false while a silo runs an earlier release, whose leader does not report its position
 		c.version = commit.Attempt{}
 	}
 }
@@ -251,7 +251,7 @@ func (s *States) Save(ctx context.Context, owner state.Owner, f state.Field, r s
 		record = Holding(r.Value)
 	}
 
-	w := s.Blocks.Replacing(keyOf(owner, f), record)
+	w := s.Blocks.Replacing(keyOf(owner, f), record) // a deletion if record is empty and all silos support deletions
 	expectedVersion, ok := parseVersionText(r.Version)
 	if !ok {
 		return "", state.ErrChanged

@@ -23,8 +23,8 @@ const (
 	saveOverhead = 96
 )
 
-// save writes one record, if the record and the claim of its slot still have the versions that were read. Reading the claim
-// makes the save fail once another silo has claimed the slot.
+// save writes one record, if the record and the claim of its slot (see [States]) still have the versions that were read. Reading
+// the claim makes the save fail once another silo has claimed the slot.
 type save struct {
 	slotClaim             *claim
 	claimRead, recordRead commit.Read

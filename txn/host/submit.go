@@ -14,10 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file takes an attempt whose function has succeeded to its outcome. submit builds the decision, lets the participants
-// release their locks, and sends the decision to the leader. If that first proposal commits, everything stays on the caller's
-// goroutine. Otherwise decideInBackground starts a goroutine that outlives the caller's context. It runs decide, which asks the
-// ledger until the outcome is known or Config.Settle has passed. finish notifies the participants.
+// This file takes an attempt whose function has succeeded to its outcome. submit builds the decision (the commit record), lets the
+// participants release their locks, and sends the decision to the leader. If that first proposal commits, everything stays on the
+// caller's goroutine. Otherwise decideInBackground starts a goroutine that outlives the caller's context. It runs decide, which
+// asks the ledger until the outcome is known or Config.Settle has passed. finish notifies the participants.
 
 // encodeReply encodes the transaction's value as the reply that the ledger keeps. If encoding panics for an unexpected reason, it
 // abandons the attempt, so that nothing is left behind.
@@ -66,12 +66,12 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch, proposalBuf
 		return x.abandon(branch, nil)
 	}
 	if x.initiator != nil {
-		x.initiator.Close(branch)
+		x.initiator.Close(branch) // the transaction no longer holds the turn in which it was begun
 	}
 
 	d.Checks = branch.Checks()
 	hasChanges := len(d.Writes)+len(d.Ops) > 0
-	x.submitted = grainhost.Ending{Committed: hasChanges, Reply: reply, HasReply: hasReply && hasChanges}
+	x.resultIfCommitted = grainhost.Ending{Committed: hasChanges, Reply: reply, HasReply: hasReply && hasChanges}
 	if !hasChanges && x.mayOnlyValidate(d) {
 		x.leaveSerializer(false)
 		return x.commitByValidation(ctx, branch, d)
@@ -91,9 +91,9 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch, proposalBuf
 	if x.clientTxn == nil && !x.usesRouter() {
 		s.send(proposalBuf)
 	}
-	// While it waits for the commit, a planned transaction releases its turn. Any other transaction tells its initiator whether
-	// the next turn may already begin. That is allowed only if the locks are released, and no later turn can distinguish the
-	// decision from a committed one.
+	// While it waits for the commit, a transaction with a plan (plan.go) releases its turn (Away). Any other transaction tells its
+	// initiator, the turn in which it was begun, whether the next turn may already begin. That is allowed only if the locks are
+	// released, and no later turn can distinguish the decision from a committed one.
 	if x.planned {
 		x.planner.Away()
 	} else if x.initiator != nil && x.planner == nil {
@@ -164,6 +164,7 @@ func (s *submission) send(proposalBuf *link.Proposal) {
 		entry[0] = max(entry[0], commit.ExactFormat)
 	}
 
+	// Locked makes the leader order the entry after the decisions whose versions it has read: see Order.
 	s.proposal = s.Leader.SubmitIn(proposalBuf, &link.LeaderRequest{
 		Op: link.OpPropose, Entry: entry, Locked: mayReadUndecided(s.decision), Slack: s.slack(s.sent),
 	})
@@ -182,11 +183,11 @@ func (s *submission) firstResult() (commit.Result, uint64, error) {
 // decide continues.
 func (s submission) decideInBackground(ctx context.Context) commit.Verdict {
 	done := make(chan commit.Verdict, 1) // buffered, so that the only send never blocks
-	s.settleTasks.Go(func() {
-		actor.DeepStack()
-		settleCtx, cancel := context.WithTimeout(s.lifetimeCtx, s.Settle)
+	s.outcomeTasks.Go(func() {
+		actor.DeepStack() // grows the stack in advance, while that is cheap
+		outcomeCtx, cancel := context.WithTimeout(s.lifetimeCtx, s.Settle)
 		defer cancel()
-		done <- s.decide(settleCtx)
+		done <- s.decide(outcomeCtx)
 	})
 
 	select {
@@ -273,7 +274,7 @@ func (s *submission) finish(v commit.Verdict, applied uint64) commit.Verdict {
 
 	n := link.Notice{Attempt: s.branch.Holder.Attempt}
 	if s.decision.Attempt != n.Attempt { // see withOwnID
-		s.Answer(wire.BlockID(s.decision.Attempt.ID))
+		s.Answer(wire.BlockID(s.decision.Attempt.ID)) // acknowledges the outcome, so that the ledger may forget it
 	}
 
 	switch {

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file implements compare-and-swap writes of ledger records, for the silo's own use: claims, saves, and the records of
-// Directory. Each is a transaction that calls no grain and takes no lock. The ledger commits it only if the versions that were
-// read are still current.
+// This file implements compare-and-swap writes of ledger records, for the silo's own use: claims of slots, saves of grains' durable
+// state, and the records of Directory. Each is a transaction that calls no grain and takes no lock. The ledger commits it only if
+// the versions that were read are still current.
 
 // ErrStale means that a record has changed since it was read.
 var ErrStale = errors.New("the ledger has refused what was read")
@@ -114,7 +114,7 @@ func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (zer
 		return zero, &wire.InDoubt{ID: wire.BlockID(x.id)}
 	}
 
-	c.Answer(wire.BlockID(x.id))
+	c.Answer(wire.BlockID(x.id)) // acknowledges the outcome, so that the ledger may forget it
 	switch {
 	case v.Committed:
 		return d.Attempt, nil
