@@ -30,7 +30,7 @@ func isNil[L Lattice[L]](l L) bool {
 	return any(l) == any(none)
 }
 
-// joinPart joins delta into a part, which may be nil, and returns the novelty.
+// joinPart joins delta into a part, which may be nil, and returns the novelty, which is what the part lacked of the delta.
 func joinPart[L Lattice[L]](part *L, delta L) (novelty L) {
 	switch {
 	case delta.IsEmpty():

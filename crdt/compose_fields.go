@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// Builds may differ in the fields of a struct with a Layout. This file lists the fields that a type has, and those that a draft
-// changes. Each silo publishes the first list in the cluster's membership table, so that the ledger accepts a change to a field
-// only when all silos have it. compose_opaque.go stores the deltas of fields that this build lacks.
+// Builds may differ in the fields of a struct with a Layout. This file lists the fields that a type has, and those that a draft (a
+// delta without a replica id yet) changes. Each silo publishes the first list in the cluster's membership table, so that the
+// ledger accepts a change to a field only when all silos have it. compose_opaque.go stores the deltas of fields that this build
+// lacks.
 
 // UnknownField means that a draft changes a field of a struct that this build does not have. Only a build that has the field can
 // apply the draft.
@@ -102,7 +103,7 @@ func (l *Layout[S]) walkFields(s *S, w fieldWalk) {
 		}
 	}
 
-	for _, p := range l.sideTable.get(s) {
+	for _, p := range l.sideTable.get(s) { // the fields that this build lacks
 		*w.found = append(*w.found, w.into(int(p.field)).path)
 	}
 }

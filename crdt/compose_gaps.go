@@ -7,9 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// Each part of a composition has its own context, but one minter mints the dots of all parts. So a part's context gets a gap for
-// each dot that went to another part, and grows with every change. Suppose that dots 1 and 3 go to part A, and dot 2 to part B.
-// Then A has the runs 1 and 3. A delta that gives A the dot 2 as a dead dot merges them into one run, and changes no value.
+// Each part of a composition (a Pair, LexPair, GMap or struct with a Layout) has its own causal context, but one Minter allocates
+// the dots of all parts. So a part's context gets a gap for each dot that went to another part, and grows with every change.
+// Suppose that dots 1 and 3 go to part A, and dot 2 to part B. Then A has the runs 1 and 3. A delta that gives A the dot 2 as a
+// dead dot (one without a value) merges them into one run, and changes no value.
 //
 // Only the actor that minted the dots may create that delta. From another replica's point of view, the gap may be a live dot that
 // is still in transit, and the delta would remove it. Gaps are closed in two ways:

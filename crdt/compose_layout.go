@@ -38,8 +38,8 @@ import (
 //	func (p *Profile) Equal(o *Profile) bool    { return profile.Equal(p, o) }
 //	…
 //
-// Add Effect and Observe, also one line each, and drafts can change the struct. It can then be a variable of a
-// cluster: see [Operation]. The tool grainc writes the layout and the methods for a struct marked //crdt:lattice.
+// Add Effect and Observe, also one line each, and drafts (deltas without a replica id yet) can change the struct. It can then be a
+// variable of a cluster: see [Operation]. The tool grainc writes the layout and the methods for a struct marked //crdt:lattice.
 //
 // A nil field is empty, and so is a nil struct. A mutator changes a field of a state that New or Decode returned. It returns the
 // delta of the whole: a struct that is empty except for the field's delta.
@@ -79,7 +79,7 @@ type StructField[S any] struct {
 	append       func(b []byte, s *S) []byte
 	decode       func(r *reader, dest *S)
 	observe      func(s, draft *S, now int64, dest *S)
-	effect       func(draft *S, m *Minter, own, dest *S) (commit func(), err error)
+	effect       func(draft *S, m *Minter, own, dest *S) (commit func(), err error) // see Operation for own
 	admit        func(draft, state *S, a *Admission)
 	closeGaps    func(s *S, w *gapWalk, dest *S)
 	walkFields   func(s *S, w fieldWalk)
@@ -178,7 +178,7 @@ func (l *Layout[S]) Delta(d *S) *S {
 	return d
 }
 
-// Join implements Lattice.Join: it joins delta into s and returns the novelty.
+// Join implements Lattice.Join: it joins delta into s and returns the novelty, which is what s lacked of the delta.
 func (l *Layout[S]) Join(s, delta *S) (novelty *S) {
 	if delta == nil || s == delta {
 		return nil
@@ -274,6 +274,7 @@ func (l *Layout[S]) Hash(s *S) (h uint64) {
 // Digest implements Lattice.Digest. It contains the digest of each field, under the field's number.
 func (l *Layout[S]) Digest(s *S) []byte { return l.digest(s, false) }
 
+// digest implements Digest, or FineDigest if fine is set.
 func (l *Layout[S]) digest(s *S, fine bool) []byte {
 	b := appendVersion(nil)
 	for _, f := range l.fields {
@@ -403,7 +404,7 @@ func (l *Layout[S]) EncodedSize(s *S) int { return len(l.Append(nil, s)) }
 
 // Decode decodes a state from all of b. Invalid input returns a *DecodeError.
 func (l *Layout[S]) Decode(b []byte) (*S, error) {
-	meter.Take(b, len(l.fields), valueBytes)
+	meter.Take(b, len(l.fields), valueBytes) // counts the allocations against the memory limit for untrusted input
 	s := l.New()
 	r := reader{message: l.name, b: b}
 	r.version()

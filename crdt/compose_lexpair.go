@@ -9,7 +9,7 @@ import "fmt"
 //
 // First parts must be a chain: of any two states, one is LessOrEqual to the other. A Register is a chain, and so is a
 // LexPair of chains. If two first parts are not ordered, the join has their join and drops both second parts. That
-// converges too, but the novelty is then not always the smallest.
+// converges too, but the novelty (the delta that Join returns) is then not always the smallest.
 //
 // Create a LexPair with NewLexPair or DecodeLexPair; nil reads as empty. It owns its parts and is not safe for concurrent use
 // while it is being changed. All costs are those of the parts, and a copy of the first part for each delta.
@@ -197,6 +197,7 @@ func LexPairCodec[A Lattice[A], B Lattice[B]](first Codec[A], second Codec[B]) C
 // parts are the same.
 func (p *LexPair[A, B]) Digest() []byte { return p.digest(false) }
 
+// digest implements Digest, or FineDigest if fine is set.
 func (p *LexPair[A, B]) digest(fine bool) []byte {
 	b := appendVersion(nil)
 	b = appendBytes(b, 2, partDigest(p.First(), fine))

@@ -147,7 +147,7 @@ func DecodePair[A Lattice[A], B Lattice[B]](b []byte, first Codec[A], second Cod
 }
 
 func decodeParts[A Lattice[A], B Lattice[B]](r *reader, first Codec[A], second Codec[B]) (A, B) {
-	meter.Take(r.b, 2, valueBytes)
+	meter.Take(r.b, 2, valueBytes) // counts the allocations against the memory limit for untrusted input
 	a := emptyPart(first)
 	b := emptyPart(second)
 	r.version()
@@ -176,6 +176,7 @@ func PairCodec[A Lattice[A], B Lattice[B]](first Codec[A], second Codec[B]) Code
 // Digest implements Lattice. It contains the digests of both parts.
 func (p *Pair[A, B]) Digest() []byte { return p.digest(false) }
 
+// digest implements Digest, or FineDigest if fine is set.
 func (p *Pair[A, B]) digest(fine bool) []byte {
 	b := appendVersion(nil)
 	b = appendBytes(b, 2, partDigest(p.First(), fine))

@@ -125,7 +125,7 @@ func (c *Counter) rowList() []counterRow {
 	return c.rows
 }
 
-// Join implements Lattice. The novelty has the numbers that grew. It costs O(k · log n) for k rows. A new replica also shifts the
+// Join implements Lattice. The returned delta has the numbers that grew. It costs O(k · log n) for k rows. A new replica also shifts the
 // rows after it.
 func (c *Counter) Join(delta *Counter) *Counter {
 	if c == delta {
@@ -273,8 +273,8 @@ type CounterOp struct {
 }
 
 // Effect adds to the replica's own row, which its owner stores. It returns the delta, which is the number that grew, or nil if
-// none did. It needs no other state. A number saturates at 2^64-1. A draft that goes further is refused; see [ErrOverflow]. It
-// panics for replica id 0.
+// none did. It needs no other state. A number saturates at 2^64-1. A draft (a delta without a replica id yet) that goes further is
+// refused; see [ErrOverflow]. It panics for replica id 0.
 func (op CounterOp) Effect(actor Actor, row *CounterRow) *Counter {
 	mustBeReplica(actor)
 	if row.overflows(actor, rowOf(op.N)) {

@@ -77,7 +77,8 @@ func (c *BoundedCounter) addToSums(k countKey, increase uint64) {
 }
 
 // Inc adds n, and gives the replica the rights to it. It returns the delta, or nil if n is 0. The sum of a replica's increments
-// saturates at 2^64-1. A draft that goes further is refused; see [ErrOverflow]. It panics for replica id 0.
+// saturates at 2^64-1. A draft (a delta without a replica id yet) that goes further is refused; see [ErrOverflow]. It panics for
+// replica id 0.
 func (c *BoundedCounter) Inc(actor Actor, n uint64) *BoundedCounter {
 	delta, _ := BoundedCounterOp{Inc: n}.Effect(actor, c) // only decrements and transfers are refused
 	return delta
@@ -190,7 +191,7 @@ func (c *BoundedCounter) EncodedSize() int { return len(c.Append(nil)) }
 // IsEmpty implements Lattice. It reports whether nobody has incremented, decremented or given anything.
 func (c *BoundedCounter) IsEmpty() bool { return c.Size() == 0 }
 
-// Join implements Lattice. The novelty has the numbers that grew. It costs O(k · log n) for k numbers. A new number also shifts
+// Join implements Lattice. The returned delta has the numbers that grew. It costs O(k · log n) for k numbers. A new number also shifts
 // the numbers after it.
 func (c *BoundedCounter) Join(delta *BoundedCounter) *BoundedCounter {
 	if delta.IsEmpty() || c == delta {

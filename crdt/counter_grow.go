@@ -72,7 +72,7 @@ func (c *GCounter) EncodedSize() int { return len(c.Append(nil)) }
 // IsEmpty implements Lattice. It reports whether nobody has added anything.
 func (c *GCounter) IsEmpty() bool { return c.Size() == 0 }
 
-// Join implements Lattice. The novelty has the numbers that grew. It costs O(k · log n) for k numbers. A new replica also shifts
+// Join implements Lattice. The returned delta has the numbers that grew. It costs O(k · log n) for k numbers. A new replica also shifts
 // the numbers after it.
 func (c *GCounter) Join(delta *GCounter) *GCounter {
 	var sum uint128
@@ -187,8 +187,8 @@ type GCounterOp struct {
 }
 
 // Effect adds to P of the replica's own row, which its owner stores. It returns the delta, or nil if the number did not grow. It
-// needs no other state. The number saturates at 2^64-1. A draft that goes further is refused; see [ErrOverflow]. It panics for
-// replica id 0.
+// needs no other state. The number saturates at 2^64-1. A draft (a delta without a replica id yet) that goes further is refused;
+// see [ErrOverflow]. It panics for replica id 0.
 func (op GCounterOp) Effect(actor Actor, row *CounterRow) *GCounter {
 	mustBeReplica(actor)
 	if row.overflows(actor, CounterRow{P: op.N}) {

@@ -121,7 +121,7 @@ func (c *LexCounter) EncodedSize() int { return len(c.Append(nil)) }
 // IsEmpty implements Lattice. It reports whether nobody has added anything.
 func (c *LexCounter) IsEmpty() bool { return c.Size() == 0 }
 
-// Join implements Lattice. The novelty has the rows that grew. It costs O(k · log n) for k rows. A new replica also shifts the
+// Join implements Lattice. The returned delta has the rows that grew. It costs O(k · log n) for k rows. A new replica also shifts the
 // rows after it.
 func (c *LexCounter) Join(delta *LexCounter) *LexCounter {
 	var novelty *LexCounter
@@ -262,8 +262,8 @@ type LexCounterOp struct {
 }
 
 // Effect adds to the replica's own row, which its owner stores. It returns the delta, or nil if nothing changed. It needs no
-// other state. A row saturates at the limits of int64. A draft that goes further is refused; see [ErrOverflow]. It panics for
-// replica id 0, and so does a decrement after 2^64-1 decrements.
+// other state. A row saturates at the limits of int64. A draft (a delta without a replica id yet) that goes further is refused; see
+// [ErrOverflow]. It panics for replica id 0, and so does a decrement after 2^64-1 decrements.
 func (op LexCounterOp) Effect(actor Actor, row *LexRow) *LexCounter {
 	mustBeReplica(actor)
 	next := *row

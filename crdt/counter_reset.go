@@ -118,7 +118,7 @@ func (c *ResetCounter) EncodedSize() int { return len(c.Append(nil)) }
 // IsEmpty implements Lattice. It reports whether nobody has added anything, ever.
 func (c *ResetCounter) IsEmpty() bool { return c.Size() == 0 }
 
-// Join implements Lattice. The novelty has the numbers that grew. It costs O(k · log n) for k numbers. A new number also shifts
+// Join implements Lattice. The returned delta has the numbers that grew. It costs O(k · log n) for k numbers. A new number also shifts
 // the numbers after it.
 func (c *ResetCounter) Join(delta *ResetCounter) *ResetCounter {
 	if delta.IsEmpty() || c == delta {
@@ -257,8 +257,8 @@ func (c *ResetCounter) Prepare(op ResetCounterOp) ResetCounterOp {
 }
 
 // Effect adds to the replica's own row, which its owner stores. It returns the delta, or nil if nothing changed. It needs no
-// other state, and a reset alone needs neither replica nor row. A number saturates at 2^64-1. A draft that goes further is
-// refused; see [ErrOverflow]. Adding as replica id 0 panics.
+// other state, and a reset alone needs neither replica nor row. A number saturates at 2^64-1. A draft (a delta without a replica id
+// yet) that goes further is refused; see [ErrOverflow]. Adding as replica id 0 panics.
 //
 // Effect does not check Observed. If you accept operations from untrusted writers, check that they may reset.
 func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {

@@ -198,8 +198,8 @@ package crdt
 //	fine digest  a digest that is larger, but gets a smaller answer (digest_fine.go)
 //	preserved    a decoded value, with its raw bytes if this build would encode it differently (preserved.go)
 //	canonical    a value that this build re-encodes to the same bytes, so that it needs no raw bytes
-//	hidden       a value that this build cannot decode. It is stored and forwarded, but readers do not see it. An edge of
-//	             a graph or an id of a sequence is also called hidden while readers do not see it
+//	undecodable  a value that this build cannot decode. It is stored and forwarded, but readers do not see it. Exported names
+//	             call it hidden
 //	variants     keys with different bytes that this build decodes to the same value (preserved_keymap.go)
 //	merging map  a RegisterMap from NewMergingMap. Its values, called records, merge field by field. In comments on either
 //	             kind of RegisterMap, "a Set" is a write of a key's whole value (RegisterMap.Set), not the type Set
@@ -253,11 +253,11 @@ package crdt
 //	Context      runs is sorted. push appends a run, within visits the dots inside a run, and minus subtracts a context
 //	Set          ctx is the context. live is a liveStore: the live dots with their elements, as a flat slice or, if
 //	             large, indexed. rawByDot has the preserved raw bytes. setRaw sets them, and inheritRaw copies them from
-//	             another set. allPreserved yields the live dots, including hidden ones
-//	preserved    v is the value. raw is its original bytes, or nil if it is canonical. raw.hides() reports whether it is hidden
+//	             another set. allPreserved yields the live dots, including undecodable ones
+//	preserved    v is the value. raw is its original bytes, or nil if it is canonical. If raw.isUndecodable(), v is zero
 //	keyMap       a map with preserved keys. The field canonical has the canonical keys, and nonCanonical has the others or is
 //	             nil. variants yields the entries that decode to one key. isFirstVariant is true for the first of them, unless
-//	             it is hidden
+//	             it is undecodable
 //	countVector  the sorted numbers of a counter. Each entry has an actor, a selector among that actor's numbers (sub),
 //	             and a value (n). raise increases a number to at least a given value, and returns the increase
 //	twoPhaseState

@@ -46,7 +46,7 @@ func (d Dot) hash() uint64 {
 // Context: after a crash or a restore, the context may lack dots that others have seen, and a dot that is used twice loses data
 // silently.
 type Minter struct {
-	// Actor is the id of the replica whose dots are minted. 0 means no replica, and 2^64-1 is reserved for drafts.
+	// Actor is the id of the replica whose dots are minted. 0 means no replica, and 2^64-1 is reserved for drafts (see [NewDraft]).
 	Actor Actor
 	// Next is the counter of the last dot that was minted, or 0 before the first. The next dot is above it.
 	Next uint64

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// This file checks a draft against a replica's state before the draft takes effect. Effect has no state, so it trusts what a
-// draft claims to have observed. The check runs before the ledger receives the draft, so ledgers of all releases still produce
-// the same deltas. It guards against three ways in which an untrusted writer, such as a device or a user's session, could break
-// later writes:
+// This file checks a draft (a delta without a replica id yet; see draft.go) against a replica's state before the draft takes
+// effect. Effect has no state, so it trusts what a draft claims to have observed. The check runs before the ledger receives the
+// draft, so ledgers of all releases still produce the same deltas. It guards against three ways in which an untrusted writer, such
+// as a device or a user's session, could break later writes:
 //
 //   - A removal refers to dots that are not minted yet. The adds that later get these dots would be dead immediately
 //     (checkObserved).
@@ -272,8 +272,8 @@ func (a *Admission) Writes(timestamp, current int64) {
 	}
 }
 
-// checkStamp checks the stamp of a write in a draft against the state's current timestamp. It returns the stamp, lowered to
-// maxTimestamp if an untrusted writer other than a device has set it further ahead.
+// checkStamp checks the stamp (timestamp and actor) of a write in a draft against the state's current timestamp. It returns the
+// stamp, lowered to maxTimestamp if an untrusted writer other than a device has set it further ahead.
 func (a *Admission) checkStamp(s stamp, current int64) stamp {
 	switch {
 	case s.actor == draftActor:
@@ -328,7 +328,7 @@ func Admit[L Lattice[L]](draft, state L, a *Admission) {
 }
 
 // admissionWalk admits a type from another package. Admit cannot see inside such a type, so it calls the type's Effect with a
-// special minter, which the Effect passes on to its parts. An Effect may change its argument own, so the first pass gives it an
+// special minter, which the Effect passes on to its parts. An Effect may change its state argument, own, so the first pass gives it an
 // empty state. That is enough for a struct with a Layout. Other types need a second pass, with a copy of the state.
 type admissionWalk struct {
 	*Admission

@@ -5,10 +5,11 @@ import (
 	"slices"
 )
 
-// This file has the admit method of each type, which Admit calls. The receiver is a draft, and state is the replica's state,
-// which may be nil. a.Maker is the actor under which the draft will take effect. a.Stranger is set if the writer is untrusted,
-// and a.Handed if a device is pushing the write. A refusal is recorded in the Admission. Some methods correct the draft in place,
-// and set Changed. They use these checks from draft_admit.go:
+// This file has the admit method of each type, which Admit calls. The receiver is a draft (see draft.go), and state is the
+// replica's state, which may be nil. a.Maker is the actor under which the draft will take effect. a.Stranger is set if the writer
+// is untrusted, and a.Handed if a device is pushing the write. A refusal is recorded in the Admission: as Full if Maker has no
+// capacity left, or as Hopeless if no replica would admit the write. a.Depends records that the result depends on the state. Some
+// methods correct the draft in place, and set Changed. They use these checks from draft_admit.go:
 //
 //	checkObserved  An untrusted writer may remove only dots that are known to be minted
 //	Mints          Records Maker's last dot, so that new dots come after it

@@ -209,7 +209,7 @@ func (op RegisterMapOp[K, V]) EffectAs(actor Actor, n *Naming) *RegisterMap[K, V
 // when they redo a change.
 type Renaming = func(observed Run, each func(Run))
 
-// rename maps the dots of a context to new dots. It leaves the placeholder dots of drafts and transactions unchanged.
+// rename maps the dots of a context to new dots. It leaves the placeholder dots of drafts (draft.go) and transactions unchanged.
 func (c *Context) rename(renaming Renaming) {
 	var out Context
 	for r := range c.Runs() {

@@ -14,7 +14,7 @@ import (
 //  2. Refuse changes under any actor other than draftActor (m.checkActor, m.checkRow). Only that actor knows which of its dots
 //     are unused and what its row contains. With options.checkOnly, return here.
 //  3. Create the delta. Types with dots replace the draft's dots with fresh ones. Counters add the draft's row to the actor's
-//     row. Registers put the actor into the stamp.
+//     row. Registers put the actor into the stamp, which is the pair of timestamp and actor.
 //
 // Along the way, Effect reports facts to its caller. m.noteDependent records whether the draft overrides only the changes that it
 // has observed, and so depends on the state from which it was made. For a device's change, m.noteRowAddition records an addition,

@@ -5,8 +5,8 @@ import (
 	"math"
 )
 
-// This file handles amounts that do not fit into a counter's row. That can happen at two points: when the amounts of one draft
-// add up (ErrOverflow), and when Effect adds the draft's row to the replica's (Clipped).
+// This file handles amounts that do not fit into a counter's row. That can happen at two points: when the amounts of one draft (a
+// delta without a replica id yet) add up (ErrOverflow), and when Effect adds the draft's row to the replica's (Clipped).
 
 // ErrOverflow means that the running sum of a draft's amounts has exceeded the capacity of a counter's row. The mutator that
 // causes the overflow returns a delta that [CheckDraft] and [Effect] refuse with this error. The counter's value is then

@@ -3,7 +3,7 @@ package crdt
 // Stamps makes an [Admission] report and change the timestamps of a write that has already been admitted. Silos use it to give
 // all last-writer-wins writes of a transaction the same timestamp; applications do not need it.
 type Stamps struct {
-	// At, unless it is 0, becomes the timestamp of each write of a draft for which the state has no write.
+	// At, unless it is 0, becomes the timestamp of each write of a draft (see [Operation]) for which the state has no write.
 	At int64
 	// Renamed maps the old to the new numbers of earlier changes of the draft's transaction. Each change of a transaction has a
 	// number, and its provisional dots follow that number; see [Minter.Within]. The provisional dots that the draft has observed

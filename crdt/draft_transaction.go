@@ -6,8 +6,9 @@ import "math"
 //
 // First, a transaction prepares an operation at one replica, and the ledger applies it later, possibly after other operations.
 // ObserveLate makes the operation observe those operations too, so that it wins over them just as it wins over the state of its
-// replica. That is not possible for a draft. Dependent reports whether a draft might have been different if it had been made from
-// the later state. If so, and the variable has changed, package variable refuses the draft.
+// replica. That is not possible for a draft, which is a delta without a replica id yet (draft.go). Dependent reports whether a
+// draft might have been different if it had been made from the later state. If so, and the variable has changed, package variable
+// refuses the draft.
 //
 // Second, a transaction sees its own changes before the ledger has minted their dots. So each change gets a number c, a multiple
 // of BlockDots, and the provisional dots c+1, c+2 and so on, of BlockActor. A later change in the transaction may observe these

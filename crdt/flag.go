@@ -150,7 +150,7 @@ func decodeFlag(b []byte, message string, hasDisables bool) (*Set[bool], error) 
 	r.requireSeen(&s.ctx, on)
 	r.requireSeen(&s.ctx, off)
 	if r.err == nil {
-		dotValues := meter.Grow(b, []dotElement[bool](nil), len(on)+len(off))
+		dotValues := meter.Grow(b, []dotElement[bool](nil), len(on)+len(off)) // slices.Grow, counted against the memory limit for untrusted input
 		for _, d := range on {
 			dotValues = append(dotValues, dotElement[bool]{d, true})
 		}

@@ -12,7 +12,7 @@ import (
 // keyState represents one entry of a GMap in its digest.
 type keyState struct {
 	entryHash
-	digest func(fine bool) []byte // the value's own digest
+	digest func(fine bool) []byte // the value's own Digest, or its FineDigest if fine is set
 }
 
 // keyStates is an iterator that calls a function with every entry.

@@ -111,7 +111,7 @@ func orderOf[E comparable](facts *twoPhaseState[orderFact[E]]) *PartialOrder[E] 
 
 // indexFact adds a new fact to the derived maps.
 func (o *PartialOrder[E]) indexFact(fact preserved[orderFact[E]]) {
-	if fact.raw.hides() {
+	if fact.raw.isUndecodable() {
 		return
 	}
 
@@ -176,11 +176,11 @@ func (o *PartialOrder[E]) Remove(e E) (*PartialOrder[E], error) {
 		return o.addFact(orderFact[E]{e: e, removed: true}), nil
 	}
 
-	// Another build has written some facts, perhaps with fields that this build lacks. Remove each variant of e under its
-	// own bytes: copy field 1 of the fact (the element), and add field 2 (removed).
+	// Another build has written some facts, perhaps with fields that this build lacks. So several encodings (variants) may decode
+	// to e. Remove each under its own bytes: copy field 1 of the fact (the element), and add field 2 (removed).
 	removes := o.facts.emptyLike()
 	for f := range o.facts.entries.all {
-		if f.v.e != e || f.raw.hides() {
+		if f.v.e != e || f.raw.isUndecodable() {
 			continue
 		}
 

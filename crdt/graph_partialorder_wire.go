@@ -64,7 +64,7 @@ func (o *PartialOrder[E]) EncodedSize(elements Codec[E]) int { return len(o.Appe
 // DecodePartialOrder decodes an order from all of b. Invalid input returns a *DecodeError.
 func DecodePartialOrder[E comparable](b []byte, elements Codec[E]) (*PartialOrder[E], error) {
 	facts, err := decodeTwoPhaseState(b, "PartialOrder", orderFactCodec(elements), false)
-	if err == nil && meter.Counts(b) {
+	if err == nil && meter.Counts(b) { // b is being decoded only to measure the memory that it needs
 		countIndexes(b, facts)
 	}
 	return orderOf(facts), err

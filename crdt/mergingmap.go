@@ -21,7 +21,7 @@ const mergingVersion = 2
 // update has no effect once another Set or a removal has won. An update that arrives before its Set is kept until then.
 //
 // A record keeps one timestamp for each updated field, and drops the values that updates have replaced. Encode the map with
-// [MergingMapCodec], and do not join it with a map of [NewRegisterMap]. It cannot be changed by drafts.
+// [MergingMapCodec], and do not join it with a map of [NewRegisterMap]. It cannot be changed by drafts (see [Operation]).
 func NewMergingMap[K comparable, V any](keys Codec[K], values Codec[V]) *RegisterMap[K, V] {
 	return &RegisterMap[K, V]{keys: keys, values: values, merging: fieldMerger[V]{}}
 }
@@ -121,7 +121,8 @@ func recordOf[V any](e *mapEntry[V], values Codec[V]) record {
 	return r
 }
 
-// entryOf is the inverse of recordOf. A record that the codec refuses is hidden, like a value of another build.
+// entryOf is the inverse of recordOf. A record that the codec refuses is stored as undecodable, like a value of another build (see
+// preserved.go).
 func entryOf[V any](r record, values Codec[V]) mapEntry[V] {
 	e := mapEntry[V]{stamp: r.stamp, live: r.live, history: r.history()}
 	if r.live {

@@ -120,7 +120,7 @@ func (r *reader) fields() []byte {
 // fieldValue reads what FieldValue.append has written, and calls check with the field's bytes. It refuses bytes of any other
 // field, which an authorization rule would not see.
 func (r *reader) fieldValue(check func([]byte)) (f FieldValue) {
-	meter.Take(r.b, 1, updateBytes)
+	meter.Take(r.b, 1, updateBytes) // counts the allocations against the memory limit for untrusted input
 	in := reader{message: "MergingMap.Field", b: r.bytes()}
 	var number uint64
 	if in.required(1, "the number") {

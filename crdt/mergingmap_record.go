@@ -56,7 +56,8 @@ func (u fieldUpdate) winsOver(o fieldUpdate) bool {
 	return cmp.Or(u.stamp.compare(o.stamp), strings.Compare(u.Bytes, o.Bytes)) > 0
 }
 
-// recordHistory is the data that an entry of a merging map has besides its stamp and its value. It is immutable.
+// recordHistory is the data that an entry of a merging map has besides its stamp (timestamp and replica id) and its value. It is
+// immutable.
 type recordHistory struct {
 	hash    uint64        // of the Set; 0 if there is none
 	updates []fieldUpdate // sorted by compareTargets; none is obsolete
@@ -235,7 +236,8 @@ func (id RecordID) append(b []byte) []byte {
 	return appendFixed64(b, 5, id.Hash)
 }
 
-// updateBytes is what package meter counts for an updated field, besides its bytes.
+// updateBytes is the memory that an updated field takes besides its bytes, as reported to package meter, which limits the memory
+// for decoding untrusted input.
 const updateBytes = 256
 
 // record reads what record.append has written. It calls meterPart with each part of a record that has updates.

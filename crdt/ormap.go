@@ -122,7 +122,7 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 	}
 
 	// First find all changes, then apply them. removed has the dots that are live here and dead in the delta. fresh has the dots
-	// that m has not seen, and added has the dots to copy from the delta. The novelty has all of these.
+	// that m has not seen, and added has the dots to copy from the delta. The returned delta has all of these.
 	var removed []Dot
 	for _, run := range deltaKeys.ctx.runs {
 		localKeys.live.within(run, func(d Dot, k K) {

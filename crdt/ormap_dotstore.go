@@ -28,8 +28,8 @@ type DotStore[S any] interface {
 	// Dots yields each live dot once, in order. The store does not change meanwhile.
 	Dots() iter.Seq[Dot]
 	// Take copies the value that the dot d holds in src into this store, under the live dot newDot. d must be live in src, and
-	// newDot must not be live here. Except when a draft or an operation takes effect, newDot is equal to d. Take does not change
-	// src.
+	// newDot must not be live here. Except when a draft (see [Operation]) or an operation takes effect, newDot is equal to d. Take
+	// does not change src.
 	Take(src S, d, newDot Dot)
 	// Drop removes a live dot, and its value.
 	Drop(d Dot)
@@ -121,6 +121,7 @@ func (s *SetStore[E]) NumDots() int { return s.inner().Size() }
 // Dots implements DotStore.
 func (s *SetStore[E]) Dots() iter.Seq[Dot] { return keysOf(s.allPreserved()) }
 
+// allPreserved yields each live dot with its element, including elements that this build cannot decode; see preserved.go.
 func (s *SetStore[E]) allPreserved() iter.Seq2[Dot, preserved[E]] { return s.inner().allPreserved }
 
 // Take implements DotStore.
@@ -152,7 +153,7 @@ func SetStoreCodec[E comparable](elements Codec[E]) Codec[*SetStore[E]] {
 	return storeCodec("SetStore", preservedCodec(elements), (*SetStore[E]).allPreserved, func(s *SetStore[E], r reader, row dotRow[preserved[E]]) {
 		flat := s.set.live.flat()
 		n := len(row.counters)
-		if len(flat)+n > max(1, cap(flat)) {
+		if len(flat)+n > max(1, cap(flat)) { // meter.Grow is slices.Grow, counted against the memory limit for untrusted input
 			s.set.live.ext = &storeExtension[E]{flat: meter.Grow(r.b, flat, max(n, len(flat)))}
 			s.set.live.single[0] = dotElement[E]{}
 		}

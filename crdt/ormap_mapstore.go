@@ -14,8 +14,9 @@ import (
 )
 
 // A MapStore has two indexes of its live dots, which Take and Drop keep consistent. keys maps a dot to its key, and values maps a
-// key to the dot store that has the dot. keys is a Set only to share the code for contexts, digests and preserved bytes. Its dots
-// change through putDot and dropDot, because the methods of a large liveStore would also maintain an index by element.
+// key to the dot store that has the dot. keys is a Set only to share the code for contexts, digests and the original bytes of keys
+// that another build wrote (preserved.go). Its dots change through putDot and dropDot, because the methods of a large liveStore
+// would also maintain an index by element.
 
 // MapStore is a map of dot stores, and is itself a dot store. An [ORMap] consists of a MapStore and a context, and a MapStore as
 // a value lets maps nest to any depth. A key is in the map while a dot of its value is live, so a key with an empty value is not
@@ -249,6 +250,7 @@ func (s *MapStore[K, S]) readEntry(r *reader, last []byte, keys Codec[K], values
 		return raw, dots
 	}
 
+	// Package meter counts the allocations against the memory limit for untrusted input.
 	if n := v.NumDots(); len(dots)+n > cap(dots) {
 		dots = meter.Grow(r.b, dots, max(n, len(dots)))
 	}

@@ -2,7 +2,8 @@ package crdt
 
 import "math"
 
-// draftActor is the placeholder id in drafts and operations. Effect replaces it. No replica has this id.
+// draftActor is the placeholder id in operations and in drafts, which are deltas without a replica id yet. Effect replaces it. No
+// replica has this id.
 const draftActor Actor = math.MaxUint64
 
 // ORMapOp is an operation on an [ORMap] that has not been assigned dots yet. A transaction records it. The replica that applies
@@ -31,7 +32,7 @@ func (op ORMapOp[K, S]) Effect(m *Minter) *ORMap[K, S] {
 	var fresh Context
 	for d := range op.draft.store.Dots() {
 		newDot := m.Mint()
-		if !m.isUndo() {
+		if !m.isUndo() { // to undo a device's change, its new dots are left dead
 			out.store.Take(&op.draft.store, d, newDot)
 		}
 		fresh.push(Run{newDot.Actor, newDot.Counter, newDot.Counter})

@@ -137,13 +137,14 @@ func (s *ValueStore[V]) Clear() Change[*ValueStore[V]] { return reset(s) }
 func (s *ValueStore[V]) AllDots() iter.Seq2[Dot, V] {
 	return func(yield func(Dot, V) bool) {
 		for d, k := range s.allPreserved() {
-			if !k.raw.hides() && !yield(d, k.v) {
+			if !k.raw.isUndecodable() && !yield(d, k.v) {
 				return
 			}
 		}
 	}
 }
 
+// allPreserved is like AllDots, but includes the values that this build cannot decode; see preserved.go.
 func (s *ValueStore[V]) allPreserved() iter.Seq2[Dot, preserved[V]] {
 	if s == nil {
 		return func(func(Dot, preserved[V]) bool) {}

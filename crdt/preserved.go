@@ -20,20 +20,20 @@ import (
 
 // rawBytes holds the original bytes of a value that this build would encode differently. It is immutable.
 type rawBytes struct {
-	bytes  string
-	hidden bool // this build cannot decode them
+	bytes       string
+	undecodable bool // this build cannot decode them
 }
 
-// hides reports whether the value is hidden, because this build cannot decode it. w may be nil.
-func (w *rawBytes) hides() bool { return w != nil && w.hidden }
+// isUndecodable reports whether this build cannot decode the bytes. w may be nil.
+func (w *rawBytes) isUndecodable() bool { return w != nil && w.undecodable }
 
 func (w *rawBytes) equal(o *rawBytes) bool {
 	return w == o || w != nil && o != nil && w.bytes == o.bytes
 }
 
 // preserved is a decoded value v. If this build would not encode v to the bytes that it was read from, raw has those bytes.
-// Otherwise the bytes are canonical for this build, and raw is nil. If this build cannot decode the bytes, v is zero, and the
-// value is hidden from readers.
+// Otherwise the bytes are canonical for this build, and raw is nil. If this build cannot decode the bytes, v is zero, and
+// readers do not see the value.
 type preserved[V any] struct {
 	v   V
 	raw *rawBytes
@@ -55,7 +55,7 @@ func (k preserved[V]) appendField(b []byte, num protowire.Number, codec Codec[V]
 }
 
 // rawEntryBytes is the memory that is reported to package meter for recording the bytes of one dot's value, and errorBytes the
-// memory for the error of decoding a hidden value.
+// memory for the error of an undecodable value.
 const rawEntryBytes, errorBytes = 160, 256
 
 var scratch = sync.Pool{New: func() any { return new([]byte) }}
@@ -174,9 +174,9 @@ func compareCompleteness(a, b []byte) int {
 	return cmp.Or(cmp.Compare(len(a), len(b)), bytes.Compare(a, b))
 }
 
-// compareValues orders two values that have the same stamp, by their bytes. A value should win over a copy of itself that has
-// lost an added field. Byte order alone would not ensure this if a nested length takes two bytes. So values of 128 bytes or more
-// are ordered by their lengths first.
+// compareValues orders two values that have the same timestamp and writer, by their bytes. A value should win over a copy of itself
+// that has lost an added field. Byte order alone would not ensure this if a nested length takes two bytes. So values of 128 bytes
+// or more are ordered by their lengths first.
 func compareValues[V any](codec Codec[V], a, b preserved[V]) int {
 	mustHaveCodec(codec)
 	x, y := a.append(nil, codec), b.append(nil, codec)

@@ -1,18 +1,18 @@
 package crdt
 
-// The hides methods implement Hides for each type. A value is hidden if this build cannot decode its bytes; see preserved.go.
+// The hasUndecodable methods implement Hides for each type. preserved.go describes how a state stores undecodable values.
 
 // Hides reports whether a set, a register, a list or a map holds an element, a key or a value that this build cannot decode, and
 // that readers therefore do not see. Another build has written it, with a wider integer for example. The values of an ORMap, and
 // all other types, are not inspected. It costs O(n).
 func Hides[L any](state L) bool {
-	s, ok := any(state).(interface{ hides() bool })
-	return ok && s.hides()
+	s, ok := any(state).(interface{ hasUndecodable() bool })
+	return ok && s.hasUndecodable()
 }
 
-func (s *Set[E]) hides() bool {
+func (s *Set[E]) hasUndecodable() bool {
 	for _, e := range s.allPreserved {
-		if e.raw.hides() {
+		if e.raw.isUndecodable() {
 			return true
 		}
 	}
@@ -20,13 +20,13 @@ func (s *Set[E]) hides() bool {
 	return false
 }
 
-func (s *RWSet[E]) hides() bool    { return s.inner().hides() }
-func (m *ORMap[K, S]) hides() bool { return m.keys().hides() }
-func (r *Register[V]) hides() bool { return r != nil && r.value.raw.hides() }
+func (s *RWSet[E]) hasUndecodable() bool    { return s.inner().hasUndecodable() }
+func (m *ORMap[K, S]) hasUndecodable() bool { return m.keys().hasUndecodable() }
+func (r *Register[V]) hasUndecodable() bool { return r != nil && r.value.raw.isUndecodable() }
 
-func (s *GSet[E]) hides() bool {
+func (s *GSet[E]) hasUndecodable() bool {
 	for e := range s.inner().entryMap().all {
-		if e.raw.hides() {
+		if e.raw.isUndecodable() {
 			return true
 		}
 	}
@@ -34,9 +34,9 @@ func (s *GSet[E]) hides() bool {
 	return false
 }
 
-func (m *RegisterMap[K, V]) hides() bool {
+func (m *RegisterMap[K, V]) hasUndecodable() bool {
 	for k, e := range m.entryMap().all {
-		if k.raw.hides() || e.value.raw.hides() {
+		if k.raw.isUndecodable() || e.value.raw.isUndecodable() {
 			return true
 		}
 	}

@@ -22,7 +22,7 @@ type keyMap[K comparable, V any] struct {
 // preservedKeys holds the entries whose keys have preserved raw bytes.
 type preservedKeys[K comparable, V any] struct {
 	entries  map[string]preservedEntry[K, V] // by the bytes of the key
-	variants map[K][]string                  // the bytes of each K's variants, sorted; without hidden keys
+	variants map[K][]string                  // the bytes of each K's variants, sorted; without undecodable keys
 }
 
 type preservedEntry[K comparable, V any] struct {
@@ -89,7 +89,7 @@ func (m *keyMap[K, V]) put(k preserved[K], v V) {
 
 	f := m.nonCanonical
 	f.entries[k.raw.bytes] = preservedEntry[K, V]{k, v}
-	if index, found := slices.BinarySearch(f.variants[k.v], k.raw.bytes); !found && !k.raw.hidden {
+	if index, found := slices.BinarySearch(f.variants[k.v], k.raw.bytes); !found && !k.raw.undecodable {
 		f.variants[k.v] = slices.Insert(f.variants[k.v], index, k.raw.bytes)
 	}
 }
@@ -117,7 +117,7 @@ func (m *keyMap[K, V]) delete(k preserved[K]) {
 	}
 }
 
-// all yields every entry, hidden ones too, in unspecified order.
+// all yields every entry, including those with undecodable keys, in unspecified order.
 func (m keyMap[K, V]) all(yield func(preserved[K], V) bool) {
 	for k, v := range m.canonical {
 		if !yield(canonical(k), v) {
@@ -163,7 +163,7 @@ func (m keyMap[K, V]) first(k K) (key preserved[K], v V, ok bool) {
 // isFirstVariant reports whether an entry's key is the first of its variants. A reader that skips all other variants sees each K
 // once.
 func (m keyMap[K, V]) isFirstVariant(k preserved[K]) bool {
-	if k.raw == nil || k.raw.hidden {
+	if k.raw == nil || k.raw.undecodable {
 		return k.raw == nil
 	}
 	first, _, _ := m.first(k.v)
@@ -233,7 +233,7 @@ func (m keyMap[K, V]) matching(keys Codec[K], encoded []string) iter.Seq2[preser
 				continue
 			}
 
-			if k.raw.hides() {
+			if k.raw.isUndecodable() {
 				if v, ok := m.get(k); ok && !yield(k, v) {
 					return
 				}

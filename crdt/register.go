@@ -46,7 +46,7 @@ type Register[V any] struct {
 	codec Codec[V]
 	set   bool
 	stamp stamp
-	value preserved[V]
+	value preserved[V] // with its original bytes, if another build wrote it
 }
 
 // NewRegister returns a register without a value.
@@ -57,7 +57,7 @@ func (r *Register[V]) Get() (v V, ok bool) {
 	if r == nil {
 		return v, false
 	}
-	return r.value.v, r.set && !r.value.raw.hides()
+	return r.value.v, r.set && !r.value.raw.isUndecodable()
 }
 
 // Timestamp returns the timestamp of the value, or 0 if there is none.
@@ -327,7 +327,7 @@ func DecodeRegisterOp[V any](b []byte, codec Codec[V]) (RegisterOp[V], error) {
 		case 2:
 			op.Timestamp = unzigzag(r.uint())
 		case 3:
-			meter.Pointers[V](b)
+			meter.Pointers[V](b) // counts the value's allocations against the memory limit for untrusted input
 			op.Value = decodeValue(&r, codec)
 			found = true
 		}

@@ -22,7 +22,7 @@ import (
 type IVar[V any] struct {
 	codec Codec[V]
 	state ivarState
-	value preserved[V]
+	value preserved[V] // with its original bytes, if another build wrote it
 }
 
 type ivarState uint8
@@ -57,7 +57,7 @@ func (x *IVar[V]) is(s ivarState) bool { return x == nil && s == ivarEmpty || x 
 // Get returns the value, and whether one was written. If two different values were written, it returns *IVarConflict.
 func (x *IVar[V]) Get() (v V, ok bool, err error) {
 	switch {
-	case x.is(ivarEmpty) || x.value.raw.hides():
+	case x.is(ivarEmpty) || x.value.raw.isUndecodable():
 		return v, false, nil
 	case x.is(ivarConflict):
 		return v, false, &IVarConflict{}
@@ -79,7 +79,7 @@ func (x *IVar[V]) Set(v V) (*IVar[V], error) {
 	case x.is(ivarEmpty):
 		return x.Join(delta), nil
 	// Compare the values as this build reads them, without fields that only another build has.
-	case x.value.raw.hides() || compareValues(x.codec, canonical(x.value.v), delta.value) != 0:
+	case x.value.raw.isUndecodable() || compareValues(x.codec, canonical(x.value.v), delta.value) != 0:
 		return nil, &IVarConflict{Held: fmt.Sprint(x.value.v), Written: fmt.Sprint(v)}
 	}
 

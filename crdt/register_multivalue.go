@@ -247,7 +247,7 @@ func DecodeMVRegisterOp[V any](b []byte, codec Codec[V]) (MVRegisterOp[V], error
 	for r.next(3) {
 		switch r.num {
 		case 2:
-			meter.Pointers[V](b)
+			meter.Pointers[V](b) // counts the value's allocations against the memory limit for untrusted input
 			op.Clear = false
 			op.Value = decodeValue(&r, codec)
 		case 3:

@@ -17,12 +17,12 @@ type mapEntry[V any] struct {
 }
 
 // isVisible reports whether readers see the entry's value.
-func (e *mapEntry[V]) isVisible() bool { return e.live && !e.value.raw.hides() }
+func (e *mapEntry[V]) isVisible() bool { return e.live && !e.value.raw.isUndecodable() }
 
 // RegisterMap is a map of last-writer-wins registers. See Register for the order of writes and for timestamps.
 //
 // Removing a key writes a tombstone, which stays and takes memory for its key. A later Set wins over the tombstone.
-// An earlier Set that arrives late does not bring the key back. If the stamps are equal, a value wins over a
+// An earlier Set that arrives late does not bring the key back. If the stamps (timestamp and replica id) are equal, a value wins over a
 // tombstone.
 //
 // The values of a map from [NewMergingMap] also merge by field.
@@ -57,7 +57,7 @@ func (m *RegisterMap[K, V]) Get(k K) (v V, ok bool) {
 func (m *RegisterMap[K, V]) winner(k K) mapEntry[V] {
 	all := m.entryMap()
 	e := all.canonical[k]
-	if all.nonCanonical != nil { // k may have variants: the latest write among those that are not removed wins
+	if all.nonCanonical != nil { // other builds may have written variants of k (see keyMap): the latest of those that are not removed wins
 		for _, other := range all.variants(k) {
 			if other.live && (!e.live || compareEntries(m.values, &other, &e) > 0) {
 				e = other
@@ -234,7 +234,7 @@ func (m *RegisterMap[K, V]) write(delta *RegisterMap[K, V], k preserved[K], e ma
 	return delta
 }
 
-// Join implements Lattice. The novelty has the entries that won. O(entries of delta).
+// Join implements Lattice. The returned delta has the entries that won. O(entries of delta).
 func (m *RegisterMap[K, V]) Join(delta *RegisterMap[K, V]) *RegisterMap[K, V] {
 	if delta == nil || m == delta {
 		return nil

@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// This file has Hash, Digest and Since of a RegisterMap. Up to maxListedEntries, the digest lists each entry's stamp and the
-// hashes of its key and value. So Since can leave out the writes that would lose. With more entries, the digest has buckets
-// (digest_buckets.go).
+// This file has Hash, Digest and Since of a RegisterMap. Up to maxListedEntries, the digest lists each entry's stamp (timestamp and
+// replica id) and the hashes of its key and value. So Since can leave out the writes that would lose. With more entries, the digest
+// has buckets (digest_buckets.go).
 
 // entryID identifies the key and the write of an entry. The hash of its value also covers the stamp.
 type entryID struct {
@@ -57,6 +57,7 @@ func (m *RegisterMap[K, V]) Hash() uint64 { return m.hashes().sum() }
 // it has about half a byte for each.
 func (m *RegisterMap[K, V]) Digest() []byte { return m.digest(false) }
 
+// digest implements Digest, or FineDigest if fine is set.
 func (m *RegisterMap[K, V]) digest(fine bool) []byte {
 	b := appendVersion(nil)
 	if m.Size() > maxListedEntries {

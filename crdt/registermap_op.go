@@ -79,8 +79,8 @@ func (m *RegisterMap[K, V]) Prepare(op RegisterMapOp[K, V], now int64) RegisterM
 // Effect returns the delta, or nil if op has no entries. It needs no state.
 func (op RegisterMapOp[K, V]) Effect(actor Actor) *RegisterMap[K, V] { return op.EffectAs(actor, nil) }
 
-// putLater stores e unless the key has a later stamp. With equal stamps, which occur only in an operation that was not prepared,
-// the entry that is stored last wins.
+// putLater stores e unless the key has a later stamp (timestamp, then replica id). With equal stamps, which occur only in an
+// operation that was not prepared, the entry that is stored last wins.
 func (m *RegisterMap[K, V]) putLater(k K, e mapEntry[V]) {
 	if old, ok := m.entries.canonical[k]; !ok || old.stamp.compare(e.stamp) <= 0 {
 		m.put(canonical(k), e)

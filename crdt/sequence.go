@@ -27,7 +27,7 @@ type sequence[E element[E]] struct {
 	dead    spans[struct{}] // the deleted ids, as maximal runs
 	numLive int             // how many ids are live
 
-	signature Signature
+	signature Signature                     // identifies the writer of a draft, a delta that no replica has accepted yet
 	index     atomic.Pointer[positionIndex] // nil until positions are first read
 	hashes    atomic.Pointer[hashTree]      // nil until the hash is first read
 }
@@ -246,7 +246,8 @@ func (s *sequence[E]) compareDelta(delta *sequence[E]) comparison[E] {
 	return result
 }
 
-// join returns the novelty, or nil. If log is not nil, it receives the changes that are visible to readers.
+// join returns the novelty (the part of the delta that s lacked), or nil. If log is not nil, it receives the changes that are
+// visible to readers.
 func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
 	novelty := s.compareDelta(delta)
 	if novelty.isEmpty() {
@@ -300,7 +301,7 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 		s.markStale(h, novelty)
 	}
 
-	var kind E
+	var zeroElement E
 	o := s.index.Load()
 	for d := range novelty.dead.all {
 		if o != nil {
@@ -312,7 +313,7 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 	for chunk := range novelty.live.all {
 		s.storeElements(chunk.head(), chunk.v)
 		if o != nil {
-			kind.updateVisibility(o, &s.live, chunk.Run, chunk.v, true)
+			zeroElement.updateVisibility(o, &s.live, chunk.Run, chunk.v, true)
 		}
 	}
 
@@ -326,9 +327,9 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 }
 
 func (s *sequence[E]) updateVisibility(o *positionIndex, r Run, visible bool) {
-	var kind E
+	var zeroElement E
 	s.live.inside(r, func(part Run, chunk *span[[]E]) {
-		kind.updateVisibility(o, &s.live, part, elementsOf(chunk, part), visible)
+		zeroElement.updateVisibility(o, &s.live, part, elementsOf(chunk, part), visible)
 	})
 }
 
@@ -337,21 +338,21 @@ func (s *sequence[E]) attach(o *positionIndex, places *spans[anchor]) {
 	for p := range places.all {
 		o.attach(*p, func(r Run) { s.updateVisibility(o, r, true) })
 	}
-	var kind E
-	kind.resolveMoves(o, &s.live)
+	var zeroElement E
+	zeroElement.resolveMoves(o, &s.live)
 }
 
 // positionIndex returns the index of positions, and builds it at the first call. Several readers may call it at once. Each may
 // build an index, and the first that is stored wins.
 func (s *sequence[E]) positionIndex() *positionIndex {
 	if s.index.Load() == nil {
-		var kind E
+		var zeroElement E
 		o := s.newPositionIndex()
 		for chunk := range s.live.all {
-			kind.updateVisibility(o, &s.live, chunk.Run, chunk.v, true)
+			zeroElement.updateVisibility(o, &s.live, chunk.Run, chunk.v, true)
 		}
 
-		kind.resolveMoves(o, &s.live)
+		zeroElement.resolveMoves(o, &s.live)
 		o.buildTree()
 		s.index.CompareAndSwap(nil, o)
 	}

@@ -39,8 +39,8 @@ func (c *loggedChange[E]) continues(d Dot, pos int, inserts bool) bool {
 
 // read appends the elements that readers see at the visible ids r.
 func (s *sequence[E]) read(dest []E, r Run) []E {
-	var kind E
-	return kind.read(dest, &s.live, r)
+	var zeroElement E
+	return zeroElement.read(dest, &s.live, r)
 }
 
 // offsetAt returns the offset of a position, including its UTF-16 code units. The result is capped at the length.

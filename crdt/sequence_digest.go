@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// This file brings replicas of a sequence up to date after lost deltas. A digest has three sets of ids: those with a place,
-// those whose content is known (live or deleted), and the deleted ones. since answers with the differences of these sets.
-// divide and parts cut a state into smaller deltas, for Pieces and Parts.
+// This file brings replicas of a sequence up to date after lost deltas. A digest has three sets of ids: those with a place in the
+// tree (see sequence.go), those whose content is known (live or deleted), and the deleted ones. since answers with the differences
+// of these sets. divide and parts cut a state into smaller deltas, for Pieces and Parts.
 
 // digest returns the digest, message SequenceDigest of crdt.proto.
 func (s *sequence[E]) digest() []byte {

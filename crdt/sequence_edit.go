@@ -96,7 +96,7 @@ func (e *editBuilder[E]) insert(cursor Cursor, elements []E) {
 	e.count += len(elements)
 }
 
-// checkKnown checks that the state has the places of r.
+// checkKnown checks that the state has the places of r, that is, its positions in the tree (see sequence.go).
 func (e *editBuilder[E]) checkKnown(r Run) bool {
 	if !r.validIDs() {
 		e.fail(badEdit("%v is no run of ids: pass ids that the value has returned", r))
@@ -169,7 +169,7 @@ func (s *sequence[E]) footprint() Footprint {
 	return f
 }
 
-// effect returns the delta of a draft, which is a copy of the draft without its signature.
+// effect returns the delta of a draft (a writer's unapplied change; see draft.go), which is a copy of the draft without its signature.
 func (s *sequence[E]) effect(m *Minter) (*sequence[E], error) {
 	if ok, err := m.checkSigned(s.footprint()); !ok {
 		return nil, err
@@ -187,12 +187,15 @@ func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 		return
 	}
 
+	// Stranger means that the writer is untrusted, Depends that the result depends on the state, and Hopeless that no replica will
+	// admit the write.
 	if a.Stranger && s.hasUnanchored(state) {
 		a.Depends = true
 		a.Refuse(Hopeless, "the change inserts something without a position: read the variable, and make the change again")
 		return
 	}
 
+	// a.Work accumulates the cost of the check. a.Earlier has the ids that earlier writes have inserted.
 	f := s.footprint()
 	for _, ids := range [...][]Run{f.Made.runs, f.Needs.runs} {
 		for _, r := range ids { // one run can cover many runs of the state
@@ -213,7 +216,7 @@ func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 	for p := range novelty.places.all {
 		// The parent is known, but not reachable. The writer may have seen it with a different anchor, which never arrives here.
 		if a.Stranger && a.Refused == nil && state.places.at(p.v.parent) != nil && state.positionIndex().leaf(p.v.parent) == nil {
-			a.refuseOrphan()
+			a.refuseOrphan() // refuses the write as if the parent had not arrived
 		}
 	}
 }

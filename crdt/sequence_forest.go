@@ -2,9 +2,10 @@ package crdt
 
 import "sort"
 
-// forest is a snapshot of the places of a sequence, sorted by parent, so that walk can list all ids in reading order in one pass.
-// newPositionIndex uses it to build the index, and sequence.inserted uses it to order a delta, which may consist of several
-// trees. It has indexes instead of pointers, which are costly for the garbage collector in WebAssembly.
+// forest is a snapshot of the places of a sequence (the parent and side of each run of ids; see sequence.go), sorted by parent, so
+// that walk can list all ids in reading order in one pass. newPositionIndex uses it to build the index, and sequence.inserted uses
+// it to order a delta, which may consist of several trees. It has indexes instead of pointers, which are costly for the garbage
+// collector in WebAssembly.
 type forest struct {
 	runs     []span[anchor] // by id
 	byParent []int32        // indexes into runs, sorted by parent, then left before right, then by id

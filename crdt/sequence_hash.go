@@ -7,8 +7,9 @@ import (
 )
 
 // This file computes the Hash of a sequence so that, after an edit, only the changed part is read again. A writer's ids are
-// divided into blocks of consecutive counters. A block's SHA-256 covers its places, deletions and elements (appendBlock).
-// Blocks are spread over 128 buckets by a hash of their first id, and the root is the hash of the buckets' hashes.
+// divided into blocks of consecutive counters. A block's SHA-256 covers its places (the parent of each id; see sequence.go),
+// deletions and elements (appendBlock). Blocks are spread over 128 buckets by a hash of their first id, and the root is the hash of
+// the buckets' hashes.
 //
 // sequence.apply only marks blocks as stale (markStale). The next call of hash recomputes those blocks, their buckets and the
 // root.
@@ -28,9 +29,9 @@ type hashTree struct {
 }
 
 type hashBucket struct {
-	blocks spans[[32]byte] // the hashes of the blocks for which appendBlock has records
-	sum    [32]byte
-	fresh  bool // sum is up to date
+	blocks     spans[[32]byte] // the hashes of the blocks for which appendBlock has records
+	sum        [32]byte
+	isUpToDate bool // false if blocks has changed since sum was computed
 }
 
 const hashBuckets = 128
@@ -54,7 +55,7 @@ func (h *hashTree) touchAll(r Run) {
 	}
 }
 
-// markStale marks the blocks that change when s joins a novelty.
+// markStale marks the blocks that change when s joins a novelty, a delta that is entirely new to s.
 func (s *sequence[E]) markStale(h *hashTree, novelty *sequence[E]) {
 	for p := range novelty.places.all {
 		h.touchEnds(p.Run)
@@ -78,8 +79,8 @@ func (s *sequence[E]) hash() uint64 {
 	}
 
 	if s.hashes.Load() == nil {
-		var kind E
-		h := &hashTree{blockSize: kind.hashBlockSize()}
+		var zeroElement E
+		h := &hashTree{blockSize: zeroElement.hashBlockSize()}
 		s.markStale(h, s)
 		s.hashes.CompareAndSwap(nil, h)
 	}
@@ -106,7 +107,7 @@ func (h *hashTree) refresh(appendBlock func([]byte, Run) []byte) {
 		}
 
 		bucket := &h.buckets.at(number).v
-		bucket.fresh = false
+		bucket.isUpToDate = false
 		if bucket.blocks.firstOverlap(block.Run) != nil {
 			bucket.blocks.remove(block.head())
 		}
@@ -121,14 +122,14 @@ func (h *hashTree) refresh(appendBlock func([]byte, Run) []byte) {
 
 	sums := make([]byte, 0, 32*hashBuckets)
 	for in := range h.buckets.all {
-		if bucket := &in.v; !bucket.fresh {
+		if bucket := &in.v; !bucket.isUpToDate {
 			b = slices.Grow(b[:0], 32*bucket.blocks.n)
 			for block := range bucket.blocks.all {
 				b = append(b, block.v[:]...)
 			}
 
 			bucket.sum = sum256(b)
-			bucket.fresh = true
+			bucket.isUpToDate = true
 		}
 
 		sums = append(sums, in.v.sum[:]...)

@@ -40,8 +40,8 @@ type History[L Sequence[L]] struct {
 	// Limit is how many steps can be undone. 0 means 1,000.
 	Limit int
 
-	// A step is a sequence without places: its dead ids are to be deleted, and its live elements are to be restored. So the join
-	// of two steps undoes both.
+	// A step is a sequence without places (positions in the tree; see sequence.go): its dead ids are to be deleted, and its live
+	// elements are to be restored. So the join of two steps undoes both.
 	undo, redo []L
 	canMerge   bool // the last call was Record, so the next Record may merge
 }

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// This file assigns ids to the elements that a draft inserts into a text or a list, and checks that a writer uses only its own
-// ids.
+// This file assigns ids to the elements that a draft (an unapplied change; see draft.go) inserts into a text or a list, and checks
+// that a writer uses only its own ids.
 //
 // Effect replaces the dots in the drafts of other types, but not these ids: that would break runs, reorder siblings and
 // invalidate cursors. So the draft of a sequence is already its delta, and applying it twice changes nothing. But a writer must
@@ -175,9 +175,9 @@ func (f *Findings) OwnedBy(owner [16]byte, allowSecret bool) bool {
 // checkSequence admits the draft of a sequence. stateHas reports whether the state has all ids of a run. contradicts is true if
 // the draft gives a known id a different anchor or element. The ids that the draft needs must already exist. Otherwise an
 // insertion would never become visible, and a deletion would remove text that is typed later. a.InBlock is set if the write
-// belongs to a transaction, and a.Stranger if its writer is untrusted.
+// belongs to a transaction, and a.Stranger if its writer is untrusted. A refusal is Hopeless if no replica would admit the write.
 func (a *Admission) checkSequence(f Footprint, stateHas func(Run) bool, contradicts bool) {
-	a.Depends = true
+	a.Depends = true // the result depends on the replica's state
 	a.Work += f.Made.NumRuns() + f.Needs.NumRuns()
 	if err := f.checkWriter(); err != nil || contradicts {
 		a.Refuse(Hopeless, "the change inserts under names that are taken: read the variable, and make the change again")

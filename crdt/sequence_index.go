@@ -22,7 +22,7 @@ import "math/bits"
 // edges lead from the root to it. The subtree of an id ends before the next id whose right depth is not greater. It begins after
 // the last id before it whose left depth is not greater. A B-tree over the order finds both in O(log n).
 type positionIndex struct {
-	places     *spans[anchor] // the places of the sequence
+	places     *spans[anchor] // the anchor (parent and side) of each run of ids in the sequence
 	nodes      []indexNode    // the B-tree, by nodeID
 	childLists []childList    // the children of its inner nodes
 	root, end  nodeID         // end is an empty last leaf, at which every forward search stops

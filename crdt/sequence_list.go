@@ -219,7 +219,7 @@ func (l *List[T]) MarshalJSON() ([]byte, error) {
 	return json.Marshal(append([]T{}, l.Values()...))
 }
 
-func (l *List[T]) hides() bool { return l.core().hides() }
+func (l *List[T]) hasUndecodable() bool { return l.core().hasUndecodable() }
 
 // IDs returns the ids of up to n elements, starting at pos.
 func (l *List[T]) IDs(pos, n int) []Run { return l.core().ids(pos, n) }

@@ -157,9 +157,9 @@ func (x items) moved(delta items) []string {
 	return x.valuesOf(moved.minus(d.dead.ids()).runs)
 }
 
-func (x items) hides() bool {
+func (x items) hasUndecodable() bool {
 	for _, i := range sequenceIn(x).contents {
-		if i.hidden {
+		if i.undecodable {
 			return true
 		}
 	}
@@ -170,7 +170,7 @@ func (x items) hides() bool {
 func (x items) shape() Shape[string] {
 	var contents []Content[string]
 	for d, i := range sequenceIn(x).contents {
-		if !i.hidden {
+		if !i.undecodable {
 			contents = append(contents, Content[string]{d, i.value, i.element})
 		}
 	}
@@ -179,7 +179,7 @@ func (x items) shape() Shape[string] {
 }
 
 func (x items) summarize(draft items) Reach {
-	return sequenceIn(x).summarize(sequenceIn(draft), func(i listItem) bool { return i.hidden })
+	return sequenceIn(x).summarize(sequenceIn(draft), func(i listItem) bool { return i.undecodable })
 }
 
 // prepare returns the delta of a splice. It fails with encodeErr, the error from encoding the inserted values, if that is not
@@ -258,7 +258,7 @@ func (x items) prepareEdits(m *Minter, edits []itemEdit) (items, error) {
 	return itemsOf(delta), err
 }
 
-// join joins a delta and returns the novelty. It also returns the changes if withChanges is set.
+// join joins a delta and returns the part of it that was new. It also returns the changes if withChanges is set.
 func (x *items) join(delta items, withChanges bool) (novelty items, changes []ListChange[string]) {
 	if !withChanges {
 		return itemsOf(mutableSequence(x).join(sequenceIn(delta), nil)), nil

@@ -18,9 +18,9 @@ import (
 // listItem is what an id of a list holds: either a value, as its writer encoded it, or the id of the element that has moved
 // here. The items that read returns have both the value and the element's id.
 type listItem struct {
-	value   string
-	element Dot
-	hidden  bool // this build cannot decode the value
+	value       string
+	element     Dot
+	undecodable bool // this build cannot decode the value
 }
 
 // moveState is the state that a positionIndex keeps for an element that has been moved.
@@ -39,7 +39,7 @@ func (i listItem) appendHashed(b []byte) []byte {
 
 func (listItem) hashBlockSize() uint64 { return 8 }
 func (i listItem) movedElement() Dot   { return i.element }
-func (i listItem) readable() bool      { return i.element.IsZero() && !i.hidden }
+func (i listItem) readable() bool      { return i.element.IsZero() && !i.undecodable }
 
 func readableAt(live *spans[[]listItem], d Dot) bool {
 	i, ok := elementAt(live, d)
@@ -71,7 +71,7 @@ func (listItem) updateVisibility(o *positionIndex, live *spans[[]listItem], r Ru
 		isMove := !i.element.IsZero()
 		state := o.moved[id]
 		switch {
-		case i.hidden, isMove && o.leaf(d) == nil: // a move counts only once it is reachable
+		case i.undecodable, isMove && o.leaf(d) == nil: // a move counts only once it is reachable
 			continue
 		case !isMove && state == nil:
 			o.setVisible(d.run(), visible, nil)

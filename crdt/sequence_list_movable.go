@@ -98,7 +98,7 @@ func (l *MovableList[T]) String() string { return l.asList().String() }
 // MarshalJSON is like [List.MarshalJSON].
 func (l *MovableList[T]) MarshalJSON() ([]byte, error) { return l.asList().MarshalJSON() }
 
-func (l *MovableList[T]) hides() bool { return l.asList().hides() }
+func (l *MovableList[T]) hasUndecodable() bool { return l.asList().hasUndecodable() }
 
 // IDs is like [List.IDs].
 func (l *MovableList[T]) IDs(pos, n int) []Run { return l.asList().IDs(pos, n) }

@@ -62,14 +62,14 @@ func DecodeMovableList[T any](b []byte, codec Codec[T]) (*MovableList[T], error)
 func decodeList[T any](b []byte, codec Codec[T], movable bool) (*List[T], error) {
 	s, err := decodeItems(b, movable, func(raw []byte) (bool, error) {
 		k, err := decodePreserved(Codec[T]{Decode: codec.Decode}, raw)
-		return k.raw.hides(), err
+		return k.raw.isUndecodable(), err
 	})
 	return NewList(codec).withItems(s), err
 }
 
 // decodeItems reads a list in two passes. The first reads the ids, and counts the items. The second merges values and moves,
 // and gives each live id its item. check validates one value.
-func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, err error)) (items, error) {
+func decodeItems(b []byte, movable bool, check func(raw []byte) (undecodable bool, err error)) (items, error) {
 	r := readSequence[listItem](b)
 	n := 0
 	moves, values := reader{message: "Sequence.moves"}, r.reader
@@ -112,13 +112,13 @@ func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, er
 		}
 
 		raw := values.bytes()
-		meter.Take(raw, 1, 8) // the minimum that a string takes
-		hidden, err := check(raw)
+		meter.Take(raw, 1, 8) // counts the minimum size of a string against the memory limit for untrusted input
+		undecodable, err := check(raw)
 		if err != nil {
 			r.failWith(err, "element")
 		}
 
-		return listItem{value: string(raw), hidden: hidden}
+		return listItem{value: string(raw), undecodable: undecodable}
 	}
 
 	r.elements(n, func(chunk []listItem) {

@@ -1,11 +1,13 @@
 package crdt
 
-// Reach summarises what a draft does to a text or a list, and whether Inserted, Removed and Moved report all of its effects.
-// Silos use it for authorization rules, whose decisions are based on those methods; applications do not need it.
+// Reach summarises what a draft (an unapplied change; see [Operation]) does to a text or a list, and whether Inserted, Removed and
+// Moved report all of its effects. Silos use it for authorization rules, whose decisions are based on those methods; applications
+// do not need it.
 type Reach struct {
 	// Inserts reports whether the draft adds ids, and Cuts whether it deletes or moves any. They may be the same ids.
 	Inserts, Cuts bool
-	// Hollow reports whether the draft gives a place to an id, but neither gives it an element nor deletes it.
+	// Hollow reports whether the draft attaches an id to the tree that orders the elements (gives it a place), but neither gives it
+	// an element nor deletes it.
 	Hollow bool
 	// Lacks reports whether the state lacks content which the draft deletes or moves. Places may arrive before their contents.
 	Lacks bool
@@ -24,12 +26,12 @@ func (l *List[T]) Reach(draft *List[T]) Reach { return l.core().summarize(draft.
 // Reach is like [List.Reach].
 func (l *MovableList[T]) Reach(draft *MovableList[T]) Reach { return l.asList().Reach(draft.asList()) }
 
-// summarize describes what draft does to s; see Reach. hidden reports whether this build cannot decode an element.
-func (s *sequence[E]) summarize(draft *sequence[E], hidden func(E) bool) (r Reach) {
+// summarize describes what draft does to s; see Reach. undecodable reports whether this build cannot decode an element.
+func (s *sequence[E]) summarize(draft *sequence[E], undecodable func(E) bool) (r Reach) {
 	var moved []Dot
 	inspect := func(elements []E) {
 		for _, e := range elements {
-			r.Hidden = r.Hidden || hidden(e)
+			r.Hidden = r.Hidden || undecodable(e)
 			if !e.movedElement().IsZero() {
 				moved = append(moved, e.movedElement())
 			}

@@ -18,7 +18,7 @@ import (
 // and ready for use.
 //
 // Positions count code points. Each character has an id, a [Dot] of its writer. A deleted character leaves the state. Its id and
-// its place stay, which takes a few bytes for each run. A character that arrives before the one at which it was typed is
+// its place in the order stay, which takes a few bytes for each run. A character that arrives before the one at which it was typed is
 // hidden until that character arrives.
 //
 // An edit or a join costs O(log n) for each run that it changes. The first read after Clone or DecodeText builds an index.

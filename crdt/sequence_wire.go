@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// This file encodes and decodes the fields of message Sequence that texts and lists share: the signature, the places and the
-// deleted ids. crdt.proto describes the bytes. The elements follow, in the order of their ids; sequence_text.go and sequence_list_wire.go
-// handle those. The live ids are usually not encoded, because they are the ids that are placed and not deleted. The decoder
-// refuses every form but the canonical one.
+// This file encodes and decodes the fields of message Sequence that texts and lists share: the signature, the places (the parent
+// and side of each id; see sequence.go) and the deleted ids. crdt.proto describes the bytes. The elements follow, in the order of
+// their ids; sequence_text.go and sequence_list_wire.go handle those. The live ids are usually not encoded, because they are the
+// ids that are placed and not deleted. The decoder refuses every form but the canonical one.
 
 // The fields of message Sequence. liveField ("filled" in crdt.proto) lists the live ids, which are those that hold an element.
 const (
@@ -138,7 +138,7 @@ type sequenceReader[E element[E]] struct {
 
 func readSequence[E element[E]](b []byte) sequenceReader[E] {
 	r := sequenceReader[E]{reader: reader{message: "Sequence", b: b}, s: &sequence[E]{}}
-	meter.Take(b, 1, unsafe.Sizeof(*r.s))
+	meter.Take(b, 1, unsafe.Sizeof(*r.s)) // counts the allocation against the memory limit for untrusted input
 	r.version()
 	return r
 }

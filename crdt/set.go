@@ -47,8 +47,8 @@ func (s *Set[E]) Len() int {
 
 	var zero E
 
-	// The store holds hidden elements as the zero E. That value does not count, unless the set really contains it.
-	return s.live.len() - boolInt(s.mayHide(zero) && s.live.contains(zero) && !s.Contains(zero))
+	// The store holds elements that this build cannot decode as the zero E. That value does not count, unless the set really contains it.
+	return s.live.len() - boolInt(s.mayBeUndecodable(zero) && s.live.contains(zero) && !s.Contains(zero))
 }
 
 // Size returns the number of live dots. It is at least Len, and larger if an element was added concurrently. Dead
@@ -66,7 +66,7 @@ func (s *Set[E]) IsEmpty() bool { return s == nil || s.ctx.IsEmpty() }
 
 // Contains reports whether e is in the set.
 func (s *Set[E]) Contains(e E) bool {
-	return s != nil && s.live.contains(e) && (!s.mayHide(e) || len(s.Dots(e)) > 0)
+	return s != nil && s.live.contains(e) && (!s.mayBeUndecodable(e) || len(s.Dots(e)) > 0)
 }
 
 // All yields each element once, in the order of its oldest live dot by replica id, then counter. Do not change the set during the
@@ -77,7 +77,7 @@ func (s *Set[E]) All() iter.Seq[E] {
 			return
 		}
 
-		if len(s.rawByDot) > 0 { // some dots may be hidden, which AllDots skips
+		if len(s.rawByDot) > 0 { // some elements may be undecodable, and AllDots skips those
 			seen := make(map[E]struct{})
 			for _, e := range s.AllDots() {
 				if _, ok := seen[e]; !ok && !yield(e) {
@@ -116,7 +116,7 @@ func (s *Set[E]) All() iter.Seq[E] {
 func (s *Set[E]) AllDots() iter.Seq2[Dot, E] {
 	return func(yield func(Dot, E) bool) {
 		for d, k := range s.allPreserved {
-			if !k.raw.hides() && !yield(d, k.v) {
+			if !k.raw.isUndecodable() && !yield(d, k.v) {
 				return
 			}
 		}

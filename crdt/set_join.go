@@ -9,7 +9,8 @@ import (
 
 // This file joins a delta into a Set. Dots that the set has not seen enter its context, and those that are live in the delta are
 // added with their elements. Dots that are live in the set, and that the delta has seen but does not hold, are removed. The
-// novelty consists of the unseen and the removed dots. For elements with preserved bytes, see set_preserved.go.
+// novelty, the delta that a join returns, consists of the unseen and the removed dots. For elements whose original bytes are
+// preserved because another build wrote them, see set_preserved.go.
 
 // Join implements Lattice. It costs O(k · log n) for a delta of k dots and runs, whatever the set's size n. A delta that leaves a
 // gap in the context inserts a run, which also shifts the runs after it.
@@ -86,9 +87,9 @@ func (s *Set[E]) JoinTrace(delta *Set[E], onAdd, onRemove func(E, Dot)) (novelty
 }
 
 // setRawAll copies the preserved bytes of the given dots from raw to s, or deletes them from s if raw is nil. It returns those
-// dots whose elements are not hidden in src.
+// dots for which src has an element that this build can decode.
 func (s *Set[E]) setRawAll(dots []dotElement[E], src *Set[E], raw map[Dot]*rawBytes) []dotElement[E] {
-	visible := slices.DeleteFunc(slices.Clone(dots), func(p dotElement[E]) bool { return src.rawByDot[p.dot].hides() })
+	visible := slices.DeleteFunc(slices.Clone(dots), func(p dotElement[E]) bool { return src.rawByDot[p.dot].isUndecodable() })
 	for _, p := range dots {
 		s.setRaw(p.dot, raw[p.dot])
 	}

@@ -77,6 +77,7 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 		return delta
 	}
 
+	// If m undoes a device's change, the new dots enter only the context, and so are dead.
 	if len(add) > 1 && !m.isUndo() {
 		delta.live.ext = &storeExtension[E]{flat: make([]dotElement[E], 0, len(add))}
 	}

@@ -3,8 +3,8 @@ package crdt
 import "slices"
 
 // This file handles the elements of a Set that another build has written; see preserved.go. Set.live (the store) holds each
-// element as this build decodes it, and Set.rawByDot has the original bytes by dot. An element that this build cannot decode is
-// hidden: the store holds the zero E for it, so lookups of the zero E must skip such dots.
+// element as this build decodes it, and Set.rawByDot has the original bytes by dot. If this build cannot decode an element,
+// the store holds the zero E for it, so lookups of the zero E must skip such dots.
 
 // element returns a live dot's element together with its preserved bytes, if any.
 func (s *Set[E]) element(d Dot, e E) preserved[E] {
@@ -14,7 +14,7 @@ func (s *Set[E]) element(d Dot, e E) preserved[E] {
 	return preserved[E]{e, s.rawByDot[d]}
 }
 
-// allPreserved yields each live dot in order, hidden ones too.
+// allPreserved yields each live dot in order, including those with undecodable elements.
 func (s *Set[E]) allPreserved(yield func(Dot, preserved[E]) bool) {
 	if s != nil {
 		s.live.each(func(d Dot, e E) bool { return yield(d, s.element(d, e)) })
@@ -49,8 +49,8 @@ func (s *Set[E]) inheritRaw(src *Set[E]) *Set[E] {
 	return s
 }
 
-// mayHide reports whether some of the dots that the store has for e may be hidden.
-func (s *Set[E]) mayHide(e E) bool {
+// mayBeUndecodable reports whether some of the dots that the store has for e may belong to undecodable elements.
+func (s *Set[E]) mayBeUndecodable(e E) bool {
 	var zero E
 	return len(s.rawByDot) > 0 && e == zero
 }
@@ -59,11 +59,11 @@ func (s *Set[E]) mayHide(e E) bool {
 func (s *Set[E]) appendDots(dots []Dot, e E) []Dot {
 	n := len(dots)
 	dots = s.live.appendDots(dots, e)
-	if !s.mayHide(e) {
+	if !s.mayBeUndecodable(e) {
 		return dots
 	}
 
-	return dots[:n+len(slices.DeleteFunc(dots[n:], func(d Dot) bool { return s.rawByDot[d].hides() }))]
+	return dots[:n+len(slices.DeleteFunc(dots[n:], func(d Dot) bool { return s.rawByDot[d].isUndecodable() }))]
 }
 
 // appendCanonicalDots appends the live dots whose elements have the bytes of e. An add replaces only these.

@@ -143,8 +143,8 @@ func (s *RWSet[E]) JoinTrace(delta *RWSet[E], entered, left func(E)) *RWSet[E] {
 		done[e] = struct{}{}
 		adds, removes := s.Dots(e)
 
-		// Before the join, e was in the set if it had an add and no remove. If entries have preserved bytes, the counts cannot
-		// determine this.
+		// Before the join, e was in the set if it had an add and no remove. If another build has written some entries (see
+		// preserved.go), the counts cannot determine this.
 		wasPresent := len(adds) > dotChange[rwEntry[E]{e, false}] && len(removes) == dotChange[rwEntry[E]{e, true}]
 		if before != nil {
 			wasPresent = before[e]

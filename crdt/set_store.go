@@ -10,9 +10,9 @@ import (
 //
 // Flat: a slice sorted by dot. Deltas have this form regardless of their size, because a delta is only created, encoded, joined
 // somewhere and dropped. A set that is changed while it has at most maxFlatDots dots stays flat. The slice is never overwritten:
-// a change appends to it or allocates another slice. So a novelty may share the slice of a delta that was entirely new. A decoded
-// set is flat too, because most decoded sets are only joined. A flat set of more than maxFlatDots dots gets an index in addition
-// to its slice when an element is first looked up, and keeps only that index once it is changed.
+// a change appends to it or allocates another slice. So the result of Join may share the slice of a delta that was entirely new. A
+// decoded set is flat too, because most decoded sets are only joined. A flat set of more than maxFlatDots dots gets an index in
+// addition to its slice when an element is first looked up, and keeps only that index once it is changed.
 //
 // Indexed: the elements are grouped by actor into blocks of 256 counters, and a hash table records the location of each element.
 // A block consists of a bitmap and the elements of its set bits, in order. As a result, the index by dot costs little more than

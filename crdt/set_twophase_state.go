@@ -11,7 +11,7 @@ import (
 
 // twoPhaseState is the state of GSet, TwoPhaseSet, TwoPhaseGraph and PartialOrder. Each element goes through the phases unseen,
 // added and removed, and a join takes the later phase of each element. Grow-only types never remove. Elements are distinguished
-// by their bytes, so one E may have several entries; see keyMap.
+// by their bytes, so one E may have several entries, its variants. The canonical variant is the one that this build writes; see keyMap.
 type twoPhaseState[E comparable] struct {
 	codec      Codec[E]
 	entries    keyMap[E, bool] // the value is true if the element is removed
@@ -283,6 +283,7 @@ func (p *twoPhaseState[E]) hashes() entryHashes {
 
 func (p *twoPhaseState[E]) hash() uint64 { return p.hashes().sum() }
 
+// digest implements Digest, or FineDigest if fine is set.
 func (p *twoPhaseState[E]) digest(fine bool) []byte {
 	b := appendVersion(nil)
 	if p.size() > maxListedEntries {

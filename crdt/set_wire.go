@@ -7,7 +7,7 @@ import (
 )
 
 // This file encodes and decodes a Set: its context, and then a row for each actor that has live dots. A row has the counters
-// of those dots as differences, and then their elements. A decoded set is flat; see set_store.go.
+// of those dots as differences, and then their elements. A decoded set is flat, that is, a sorted slice; see set_store.go.
 
 // Append appends the canonical encoding of s, message Set of crdt.proto. It has the context as runs, and the elements
 // in dot order. Equal sets give equal bytes.
@@ -94,7 +94,7 @@ func (s *Set[E]) appendRow(b []byte, a Actor, codec Codec[E], each func(func(uin
 // DecodeSet decodes a set from all of b. Invalid input returns a *DecodeError. This includes a live dot outside the context, and
 // different numbers of dots and elements.
 func DecodeSet[E comparable](b []byte, codec Codec[E]) (*Set[E], error) {
-	meter.Take(b, 1, unsafe.Sizeof(addDelta[E]{}))
+	meter.Take(b, 1, unsafe.Sizeof(addDelta[E]{})) // counts the allocation against the memory limit for untrusted input
 	d := &addDelta[E]{}
 	if err := d.decode(b, codec); err != nil {
 		return nil, err

@@ -17,9 +17,9 @@ import (
 )
 
 // This file handles a change of the application that is incompatible with its stored data or its earlier builds. dev detects that
-// from the output of go generate (a lock file refuses the change) or from the server's exit code. It prints advice for the cause.
-// The user can then accept changed signatures, or make a fresh start, which moves the data and the conflicting lock files aside.
-// The flag --fresh makes one too.
+// from the output of go generate (a lock file, in which the generator grainc records the stored types, refuses the change) or from
+// the server's exit code. It prints advice for the cause. The user can then accept changed signatures, or make a fresh start, which
+// moves the data and the conflicting lock files aside. The flag --fresh makes one too.
 
 // conflict is the error for a change that a lock file or the server refuses.
 type conflict struct {
@@ -154,7 +154,7 @@ func (s *session) handleInput(ctx context.Context, line string) error {
 	case line == "fresh" && c.hasData:
 		return s.startFresh(ctx)
 	case line == "accept" && c.isOnlySignatures():
-		s.accepted = c.methods
+		s.acceptedMethods = c.methods
 		return s.rebuild(ctx)
 	}
 

@@ -15,7 +15,8 @@ import (
 
 // This file chooses the server's data directory. Two git branches may assign the same number to different fields, so they cannot
 // share a directory. The server decides which directory is compatible: a silo refuses data that it would misread, before it
-// modifies any. dev remembers where each set of lock files has run, so a branch returns to its data without a failed start.
+// modifies any. dev remembers where each set of lock files (grain_gen.lock, which record those numbers) has run, so a branch
+// returns to its data without a failed start.
 //
 // A new directory is never a copy of another. So it is a different cluster, in which each user has a different principal.
 // Browsers name their local databases after the principal, and so keep one for each directory.

@@ -47,17 +47,17 @@ type session struct {
 	seed []string
 	// generated holds the module's files as they were after the latest go generate.
 	generated inputs
-	// data is the data directory of the last good build. resetDir is the directory that a fresh start has moved aside, until a
-	// server starts there.
+	// data is the data directory of the last good build. resetDir is the directory that a fresh start (conflict.go) has moved
+	// aside, until a server starts there.
 	data, resetDir string
-	// lockRecreated is set if grainc has recreated a deleted lock file since the last good build.
+	// lockRecreated is set if grainc has recreated a deleted lock file (grain_gen.lock) since the last good build.
 	lockRecreated bool
 	// failed is set if the browser shows a problem of the server or its build.
 	failed bool
 	// conflict is the reason why a lock file or the server refuses the latest change, or nil.
 	conflict *conflict
-	// accepted are the methods whose changed signatures the next go generate accepts.
-	accepted []string
+	// acceptedMethods are the methods whose changed signatures the next go generate accepts.
+	acceptedMethods []string
 	// typeChecks delivers the errors of the frontend's latest type check, and typeProblem is the message that dev shows for them
 	// (typecheck.go).
 	typeChecks     chan string
@@ -180,8 +180,8 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 	return err
 }
 
-// hasOnlyDerivedChange reports whether something other than the latest go generate has changed the inputs of derivedHash. If
-// sources have changed too, the watcher's signal for them starts the build.
+// hasOnlyDerivedChange reports whether something other than the latest go generate has changed the files that go generate may write
+// (see inputs.derivedHash). If sources have changed too, the watcher's signal for them starts the build.
 func (s *session) hasOnlyDerivedChange() bool {
 	return !bytes.Equal(s.readInputs().derivedHash(), s.generated.derivedHash()) && len(s.watcher.sources) == 0
 }
@@ -261,7 +261,7 @@ func (s *session) generate(ctx context.Context) error {
 		s.dependencyEdits++
 	}
 	s.generated = current
-	s.accepted = nil
+	s.acceptedMethods = nil
 
 	if err != nil {
 		return lockConflict(err)
@@ -279,7 +279,7 @@ func (s *session) readInputs() inputs {
 func (s *session) runGo(ctx context.Context, args ...string) (string, error) {
 	var output bytes.Buffer
 	cmd := s.command(ctx, ".", "go", args...)
-	cmd.Env = append(cmd.Env, "GRAINC_ACCEPT="+strings.Join(s.accepted, ","))
+	cmd.Env = append(cmd.Env, "GRAINC_ACCEPT="+strings.Join(s.acceptedMethods, ","))
 	cmd.Stdout, cmd.Stderr = &output, &output
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	p, err := s.group.Start(cmd)

@@ -134,7 +134,7 @@ func (f *goFile) addFunction(d *ast.FuncDecl) {
 		f.add(d, false, typeName(d.Recv.List[0].Type))
 	case f.generated && name == "GrainSchema":
 		f.addSchema(d)
-	default:
+	default: // The node calls the generated function Shared, which returns the variables and operators of a package.
 		f.add(d, name == "init" || f.generated && name == "Shared", name)
 	}
 }
@@ -144,7 +144,7 @@ func (f *goFile) addGroup(group *ast.GenDecl) {
 	for _, spec := range group.Specs {
 		switch spec := spec.(type) {
 		case *ast.TypeSpec:
-			if i, ok := spec.Type.(*ast.InterfaceType); ok && embeds(i.Methods, "Keyed") {
+			if i, ok := spec.Type.(*ast.InterfaceType); ok && embeds(i.Methods, "Keyed") { // grains.Keyed marks the interface of a grain
 				i.Methods.List = slices.DeleteFunc(i.Methods.List, func(m *ast.Field) bool { return m.Names != nil })
 			}
 

@@ -48,7 +48,7 @@ Exit codes: 0 success, 1 errors, 2 invalid command line.
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	process.WhenGoEnds(stop)
+	process.WhenGoEnds(stop) // also stop if the parent "go tool" or "go run" is killed
 	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)

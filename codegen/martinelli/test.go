@@ -154,7 +154,7 @@ func (c *testCommand) findTests(ctx context.Context, p testPackage, out io.Write
 	fmt.Fprintln(out, "running its tests to find those that explore...")
 	cmd := exec.CommandContext(ctx, p.binary, "-test.run="+c.pattern, "-test.timeout=10m", "-test.paniconexit0")
 	cmd.Dir = p.dir
-	cmd.Env = append(cmd.Environ(), replay.SeedVariable+"="+replay.ListOnly)
+	cmd.Env = append(cmd.Environ(), replay.SeedVariable+"="+replay.ListOnly) // Explore then only prints its test and its number of seeds
 	output, err := cmd.CombinedOutput()
 	tests, rest := cutSeedRequests(string(output))
 	if err != nil {

@@ -34,6 +34,7 @@ const (
 	pollFactor   = 20
 )
 
+// lockFile is the name of the file in which the code generator, grainc, records the stored types of a package.
 const lockFile = "grain_gen.lock"
 
 // watcher signals when the inputs of a module have changed.

@@ -71,7 +71,7 @@ func (p compiledPackage) mayHaveSiloCode() bool {
 
 // strip returns the new contents of the program's files that declare code that only silos run. To get the types, it has go list
 // compile the packages with the same flags as the build. So the build recompiles only the changed packages and those that import
-// them. extraFiles is the generated main of a worker (worker.go), or nil.
+// them. extraFiles is nil, or the generated main package of the edge node that runs in a web worker (worker.go).
 func strip(ctx context.Context, pkg string, tags, flags []string, extraFiles map[string][]byte) (map[string][]byte, error) {
 	var stderr bytes.Buffer
 	list := goCommand(ctx, "list", tags, slices.Concat(flags, []string{"-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Deps,Module", pkg}))
