@@ -25,7 +25,7 @@ type activation struct {
 	core  wire.Core
 	host  *Host
 	kind  *wire.GrainKind
-	token uint64 // the fencing token of the grant under which it began
+	token uint64 // the fencing token of the grant (a slot with its token) under which it began
 	slot  uint16 // the slot of that grant
 	shard uint8  // its shard of the table
 
@@ -50,7 +50,7 @@ func newActivation(h *Host, shard uint8, id wire.ID, kind *wire.GrainKind, grant
 	}
 
 	a.core = wire.NewCore(id, a)
-	h.Views.Lull.Nudge() // see Host.collect
+	h.Views.Lull.Nudge() // wakes Host.collect, if a test is skipping idle periodic work
 	return a
 }
 
@@ -245,8 +245,9 @@ func runInTurn(ctx context.Context, t *turn, reentered reentry, r *request) (cal
 
 // perform runs a call that has the turn. inRunningTurn is the result of enter. The results are the same as those of run.
 func (a *activation) perform(ctx context.Context, t *turn, r *request, inRunningTurn bool) (callOutcome, error) {
-	// The lease state is read after the call has the turn. Seal examines the turns after its silo has published the sealed lease
-	// state. So either Seal sees this turn, or the turn is refused here.
+	// The lease state, which lists the slots that this silo may serve, is read after the call has the turn. Seal, which closes a
+	// moving slot to new turns, examines the turns after its silo has published the sealed lease state. So either Seal sees this
+	// turn, or the turn is refused here.
 	leaseState := a.host.Standing()
 	start, err := mayBeginAt(a, r.handoffTime, leaseState, r.callerGrant, inRunningTurn)
 	if err != nil {
@@ -276,7 +277,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inRunning
 	}
 	isActive := err == nil
 
-	// This check follows the activation, because draining a slot does not wait for activations.
+	// This check follows the activation, because draining a slot before a move (winddown.go) does not wait for activations.
 	if isActive && !inRunningTurn && (r.background != nil || r.traits.Stream) {
 		if refused := a.refuseLongWork(r); refused != nil {
 			return notRun, refused
@@ -337,7 +338,8 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inRunning
 	if r.branch != nil && err == nil && r.branch.Err() == nil {
 		t.flags.set(succeeded)
 	}
-	// Remember a durable call that has succeeded, so that a repeated delivery does not run it again.
+	// Remember a durable call that has succeeded, so that a repeated delivery does not run it again. Keeper is the grain that
+	// stores the call.
 	if b := r.background; b != nil && err == nil && r.traits.Durable && !b.Keeper.IsZero() {
 		a.host.background.recordSuccess(durableCall{b.Keeper, b.ID})
 	}

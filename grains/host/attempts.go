@@ -14,8 +14,9 @@ import (
 
 // This file is the participant's side of transactions. A call in a transaction adds its attempt to the attemptTable (enter.go),
 // and each read and write is added to the attempt's record for that activation (state.go). The records go back to the coordinator
-// with the replies. The coordinator's notices arrive at handleNotice, which applies them to each participating activation, and so
-// frees its lock. attempts_monitor.go queries coordinators about attempts whose notices do not arrive.
+// with the replies. The coordinator's notices, which report that an attempt is submitted, committed or aborted, arrive at
+// handleNotice, which applies them to each participating activation, and so frees its lock. attempts_monitor.go queries
+// coordinators about attempts whose notices do not arrive.
 
 // attemptTable tracks the transaction attempts that have reached this silo, until their outcome is known. It records what each
 // attempt has read and written at each activation, and delivers the coordinator's notices to those activations. Its lock is never
@@ -25,7 +26,7 @@ type attemptTable struct {
 	faults     *faults
 	table      *table // numbers the participations
 	planQueues *planQueues
-	epoch      uint64 // random; added to the numbers of participations, so that they differ from those of other hosts
+	numberBase uint64 // random; added to the numbers of participations, so that they differ from those of other hosts
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*attempt
@@ -63,11 +64,11 @@ type participation struct {
 	activation      *activation
 	record          commit.Record
 	reported        bool         // the record has been given to the attempt's branch
-	branch          *link.Branch // the branch of the attempt's call whose turn began or ended last
+	branch          *link.Branch // the attempt's handle in its call whose turn began or ended last
 	deactivateAfter bool         // the activation is deactivated when the attempt is submitted or finished
 }
 
-// register adds an attempt that may be wounded here although it has called no grain.
+// register adds an attempt that may be wounded here (aborted for an older transaction) although it has called no grain.
 func (p *attemptTable) register(id commit.Attempt, coordinator string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,7 +213,7 @@ func (p *attemptTable) participation(entry *attempt, act *activation) *participa
 
 	// If an attempt was presumed lost and then calls again, its earlier reads and writes here are gone. Its coordinator detects
 	// that, because the new participation has a different number.
-	number := p.epoch
+	number := p.numberBase
 	if !p.faults.reuseParticipationID.On() {
 		number += uint64(p.table.number(act.shard))
 		p.table.shards[act.shard].nonCalls.Add(1)

@@ -13,9 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// attemptMonitor handles attempts that have not been heard from: a notice may have been lost, or the coordinator may be dead.
-// Such an attempt would hold its locks forever. The monitor queries the coordinator, and never ends an attempt that the
-// coordinator reports as running.
+// attemptMonitor handles attempts that have not been heard from: the coordinator's notice of the outcome may have been lost, or
+// the coordinator may be dead. Such an attempt would hold its locks forever. The monitor queries the coordinator, and never ends
+// an attempt that the coordinator reports as running.
 type attemptMonitor struct {
 	config     *Config
 	faults     *faults
@@ -34,6 +34,7 @@ func (m *attemptMonitor) run() {
 	defer expiryTicker.Stop()
 
 	for {
+		// This blocks only while a test is skipping idle periodic work.
 		m.config.Views.Lull.Await(m.lifeCtx.Done())
 		select {
 		case <-expiryTicker.C:
@@ -49,6 +50,7 @@ func (m *attemptMonitor) run() {
 
 		m.planQueues.tick()
 		silent, missed, wounded := m.attempts.overdue(time.Now().Add(-m.config.AskAfter))
+		// Repeat the requests to abort the attempts that block older transactions (wound-wait).
 		for a, coordinator := range wounded {
 			if !m.faults.forgetWounds.On() {
 				m.config.Blocks.Wound(coordinator, a)

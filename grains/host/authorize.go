@@ -19,9 +19,9 @@ import (
 type Client struct{ Addr, Principal string }
 
 // setOrigin records who made a call. client is nil if a silo sent the call. Only silos are trusted, so for a client it clears the
-// calling grain, the chain, the root of an outer call, the background work and the wire.Cause. It also makes the client the
-// coordinator of its transaction, and clamps the transaction's timestamp, which decides which transaction wounds which. A
-// forwarded call keeps the origin that the forwarding silo gave it.
+// calling grain, the chain of waiting turns, the id of an enclosing call, the background work, and the commit that caused that
+// work (wire.Cause). It also makes the client the coordinator of its transaction, and clamps the transaction's timestamp, which is
+// its priority in wound-wait deadlock prevention. A forwarded call keeps the origin that the forwarding silo gave it.
 func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 	switch {
 	case client != nil:
@@ -36,7 +36,7 @@ func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 		req.Claims = nil
 		req.Values = h.clientValues(req.Values, wire.Origin{Principal: client.Principal, Client: true, Direct: true})
 
-		if !req.Block.IsPlain() {
+		if !req.Block.IsPlain() { // the call is in a transaction
 			req.Coordinator, req.Block.Timestamp = client.Addr, req.Block.Bounded(time.Now())
 		}
 		if req.ChangesAt != "" {

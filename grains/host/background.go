@@ -14,9 +14,9 @@ import (
 )
 
 // This file has the receiving side of background work: reminder ticks, durable calls and events (see wire.InBackground). In the
-// turn of each delivery, runBackground checks that the work is still wanted, and runs the method under its timeout. Deliveries
-// may take hours, so deliveries from other silos have limits of their own (backgroundDeliveries), separate from the limits on
-// calls. A silo limits its own deliveries where it starts them.
+// turn of each delivery, runBackground checks that the work is still wanted, and runs the method under its timeout. A delivery is
+// one attempt to run such work. It may take hours, so deliveries from other silos have limits of their own (backgroundDeliveries),
+// separate from the limits on calls. A silo limits its own deliveries where it starts them.
 
 // Work is the host's interface to the silo's background work.
 type Work interface {
@@ -196,17 +196,18 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 
 var errTimeout = fmt.Errorf("the method's timeout has expired: raise it with //grain:timeout: %w", context.DeadlineExceeded)
 
-// isWanted reports whether the reminder or durable call of a delivery is still stored. Without a secondary activation, a grain's
-// own reminders change only in its turns, so the activation's copy can answer. If the copy lacks the reminder, a transaction
-// confirms that, because the removal may still be rolled back. Without a usable copy, isWanted asks Config.Work.
+// isWanted reports whether the reminder or durable call of a delivery is still stored. Without a secondary activation
+// (secondary.go), a grain's own reminders change only in its turns, so the activation's copy can answer. If the copy lacks the
+// reminder, a transaction confirms that, because the removal may still be rolled back. Without a usable copy, isWanted asks
+// Config.Work.
 func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error) {
 	var isStored, hasCopy bool
 	a.scheduler.lock()
 	if c := a.states.find(wire.ReminderState); c != nil && b.Keeper == a.id() && a.scheduler.secondary == nil {
 		_, loaded := c.versions.Current()
-		// hasCopy is true if the activation has a copy of the reminders, or is about to have one.
+		// hasCopy is true if the activation has a copy of the reminders, or is about to have one because a commit is pending.
 		hasCopy = loaded || c.versions.Tentative()
-		isStored = loaded && wire.Reminds(c.Cell, b.ID)
+		isStored = loaded && wire.Reminds(c.Cell, b.ID) // Reminds reports whether the copy contains the reminder
 	}
 
 	a.scheduler.unlock()

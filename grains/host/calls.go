@@ -57,7 +57,7 @@ func (h *Host) call(ctx context.Context, caller *activation, target wire.ID, inv
 	if w.branch != nil {
 		defer w.end(&err)
 	}
-	if w.branch.IsDetached(ctx) {
+	if w.branch.IsDetached(ctx) { // ctx is in a transaction's attempt, but would not be cancelled with it
 		var release func()
 		ctx, release = w.branch.Attach(ctx)
 		defer release()
@@ -86,7 +86,8 @@ func (h *Host) call(ctx context.Context, caller *activation, target wire.ID, inv
 	return err
 }
 
-// callerGrant returns the grant that the calls of an activation carry. It is zero for nil, and for a stateless worker.
+// callerGrant returns the slot and the fencing token that the calls of an activation carry. It is zero for nil, and for a
+// stateless worker.
 func (a *activation) callerGrant() view.Grant {
 	if a == nil || a.isWorker() {
 		return view.Grant{}
@@ -153,7 +154,7 @@ func (h *Host) callHere(ctx context.Context, site *callSite, target wire.ID,
 		return false, errNotHosted, nil
 	}
 
-	if kind.Grain().Sealed && shouldDetach(ctx, inv) {
+	if kind.Grain().Sealed && shouldDetach(ctx, inv) { // Sealed marks the framework's internal kinds
 		return h.callDetached(ctx, site.callerGrant, target, inv, root, retry)
 	}
 
@@ -171,7 +172,7 @@ func (h *Host) callHere(ctx context.Context, site *callSite, target wire.ID,
 		r.background = &b.Background
 	}
 	if r.branch != nil {
-		r.branch.Calls(ctx)
+		r.branch.Calls(ctx) // records whether ctx has txn.Validate
 	}
 
 	r.inheritRoot(r.callerTurn.rootAttempt(r.branch))
@@ -316,7 +317,7 @@ func (h *Host) prepareCall(ctx context.Context, target wire.ID, kind *wire.Grain
 		reply, priorAttempts, done, err := h.Blocks.Resume(ctx, r.root, r.traits.Idempotent)
 		// This silo does not store the method's replies, so it does not trust this one. Another build has stored it, or it was
 		// stored before the method's stored replies were found to differ from its results.
-		if done && !h.replies.keeps(target, kind, r.method) {
+		if done && !h.replies.storesReplies(target, kind, r.method) {
 			return true, ranEarlier, wire.ErrReplyLost
 		}
 
@@ -353,8 +354,8 @@ var errNotHosted = errors.New("this silo does not host the kind")
 // and another will take its place here.
 func (h *Host) afterNotRun(a *activation, err error) error {
 	if isGrantLost(err) {
-		// The grain is never served under this grant again, but may be served under another grant. If the slot is sealed, Seal
-		// ends the activation.
+		// The grain is never served under this grant again, but may be served under another grant. If the slot is sealed for a
+		// move (seal.go), Seal ends the activation.
 		if t := h.ownership.newestMembership(); !h.ownership.holdsGrant(t, a) {
 			a.endLost(t)
 		}
@@ -370,8 +371,8 @@ func (h *Host) afterNotRun(a *activation, err error) error {
 }
 
 // awaitSuccessor waits until an ending activation has terminated, or its slot has moved. It waits for 50 milliseconds at most, because
-// each retry of a transaction's call wounds the younger transactions that keep the activation from ending. It returns false if
-// that timeout expires or ctx ends first.
+// each retry of a transaction's call aborts (wounds) the younger transactions that keep the activation from ending. It returns
+// false if that timeout expires or ctx ends first.
 func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
 	ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()

@@ -75,7 +75,8 @@ func (u ClientUse) Relay(members *view.Table) (addr string, needed bool) {
 }
 
 // Call makes a client's call from the turn's silo, because only silos may declare that a call is a part of another call. The call
-// is still authorized as a call of that client. opts has the client's Root and Answered.
+// is still authorized as a call of that client. opts has the call's id (Root), and the sequence number up to which the client has
+// received all replies (Answered).
 func (u ClientUse) Call(ctx context.Context, principal string, target wire.ID, inv wire.Invocation, opts link.Calling) error {
 	h := u.turn.activation.host
 	if err := CheckKey(target, h.MaxKey); err != nil {

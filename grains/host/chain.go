@@ -6,8 +6,8 @@ import (
 )
 
 // checkChain applies the length limit for chains of remote calls to a local call that t makes in the transaction branch. Both t
-// and branch may be nil. It counts the turns in the same way as turn.links. Grains without location transparency are exempt,
-// because longer chains have always worked within one silo.
+// and branch may be nil. It counts the turns in the same way as turn.links. Grains without location transparency, whose local
+// calls need not behave like remote ones, are exempt, because longer chains have always worked within one silo.
 func (t *turn) checkChain(callee *wire.GrainKind, branch *link.Branch) error {
 	if t == nil || callee.Of == nil || !callee.Of.Transparent {
 		return nil

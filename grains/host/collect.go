@@ -50,7 +50,7 @@ func (h *Host) collect(interval time.Duration) {
 	}
 
 	for {
-		if h.Views.Lull.During() && h.Len() == 0 { // the next activation ends the idle period
+		if h.Views.Lull.During() && h.Len() == 0 { // a test is skipping an idle period; the next activation ends the wait
 			h.Views.Lull.Await(h.done)
 		}
 
@@ -134,7 +134,7 @@ func (h *Host) deactivateIfIdle(a *activation, since time.Duration, reason strin
 func (h *Host) discard(a *activation, reason string) {
 	a.scheduler.mu.Lock()
 
-	// Only one goroutine completes the deactivation. Host.Stop or a seal may have claimed it already.
+	// Only one goroutine completes the deactivation. Host.Stop or a move of the slot (Host.Seal) may have claimed it already.
 	first := a.scheduler.claim()
 	a.scheduler.mu.Unlock()
 	if first {

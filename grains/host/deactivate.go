@@ -21,8 +21,8 @@ import (
 // A transaction that calls the grain again afterwards reaches another activation, and must start over. It would do so forever. So
 // after a few attempts, the deactivation is postponed until the transaction has ended.
 //
-// The framework's own grains, such as the runs of sagas, request deactivation only to save memory. They stay active while a call
-// waits for the turn, because that call would activate them again.
+// The framework's own grains (wire.KindOptions.Sealed), such as the runs of sagas, request deactivation only to save memory. They
+// stay active while a call waits for the turn, because that call would activate them again.
 func (a *activation) Deactivate() {
 	const immediateAttempts = 2
 
@@ -79,7 +79,7 @@ type stopOptions struct {
 	reason      string          // a wire.DeactivationReason if hooks are called, and otherwise any text for the log
 	moves       bool            // the grain is leaving this silo, and its activation is healthy
 	dest        view.SiloID     // the silo that the grain hands its in-memory state to; "" for none
-	token       uint64          // the fencing token under which the slot is sealed
+	token       uint64          // the fencing token under which the slot is sealed for the move (seal.go)
 	seal        sealID          // distinguishes that seal from others under the same token
 	handoverCtx context.Context // bounds the handover
 }
@@ -193,8 +193,8 @@ func (a *activation) runFinalHook(ctx context.Context, opts stopOptions, hook wi
 	return err
 }
 
-// endLost ends an activation whose grant the silo no longer holds. OnDeactivate is not called: anything that it saved would come
-// too late, because another activation may have begun.
+// endLost ends an activation whose slot the silo no longer holds under the activation's fencing token. OnDeactivate is not called:
+// anything that it saved would come too late, because another activation may have begun.
 func (a *activation) endLost(membership *view.Table) {
 	reason := fmt.Errorf("in version %d of the membership its slot has another holder, or was acquired again", membership.Number)
 	a.scheduler.fence(reason)

@@ -19,7 +19,7 @@ import (
 // A wire.Saved is one field. Its method Version returns the stored version that the field knows, and Is sets that version after a
 // save. Lost marks the version as in doubt, and Doubt reports true until the next Load or Is. A journal has several records:
 // Continued.Next returns the next record to load, and a Rebuilt field recomputes its first record, the snapshot, from the other
-// records.
+// records. Its method Unsaved reports whether that snapshot is worth saving now.
 
 // durableStates loads and saves the durable state of grains (grains.State and journals) through Config.States. Each
 // save names the version that it replaces, and the fencing token of the activation. So the provider refuses an
@@ -106,6 +106,7 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, r
 		defer func() {
 			if errors.Is(err, wire.ErrTooLarge) {
 				failing, _ := d.snapshots.LoadOrStore(a.id().Kind(), new(wire.Failing))
+				// NoteLasting raises a health warning after a single failure, because a retry would fail too.
 				failing.(*wire.Failing).NoteLasting(err, oversizeWarningTime)
 			}
 		}()

@@ -14,23 +14,24 @@ import (
 )
 
 // Early lock release: at a busy grain, an attempt releases the lock when its call returns, before the attempt is submitted. Its
-// drafts become the current versions, and the next attempts build on them. It never gets the lock back, because a version is
-// identified by its attempt, and so can stand for only one value. [commit.Turnstile.Returned] decides when early release is worth
-// the risk.
+// drafts (uncommitted values) become the current versions, and the next attempts build on them. It never gets the lock back,
+// because a version is identified by its attempt, and so can stand for only one value. [commit.Turnstile.Returned] decides when
+// early release is worth the risk.
 //
 // The ledger's leader makes the commit records of the dependent attempts wait for the record of that attempt, but only for
 // tuning.Values.OrderTime, 200 ms. So if a transaction continues for longer than that after such a call, it or its dependents may
 // have to run again.
 //
 // There are two entry points. activation.exit calls callReturned for a grain that the transaction has called. planner.PassOwn
-// calls releaseOwnEarly for the grain in whose turn a planned transaction began. Both lead to releaseEarly. There, the
-// turnstile's Pass frees the lock, and the branch's Passed notes that in the grain's record.
+// calls releaseOwnEarly for the grain in whose turn a planned transaction began. Both lead to releaseEarly. There, the turnstile
+// (the grain's lock state machine) frees the lock in Pass, and link.Branch.Passed notes that in the attempt's read and write sets
+// for the grain.
 
 var errReleased = fmt.Errorf("the transaction has come back to a grain whose lock it had released early: %w", wire.ErrAborted)
 
 // callReturned is called when a transaction's call returns from the grain. If the attempt has only read the grain and has
-// link.ModeLight, it frees the lock. It releases the lock of a writer early if the call has succeeded, the attempt allows it, and
-// the turnstile or the plan agrees. The scheduler is locked.
+// link.ModeLight, which allows unlocking after reads, it frees the lock. It releases the lock of a writer early if the call has
+// succeeded, the attempt allows it (link.ModePass), and the turnstile or the plan (plan.go) agrees. The scheduler is locked.
 func (s *txnStates) callReturned(sched *scheduler, queues *planQueues, grain wire.ID, t *turn) (wounds []commit.Attempt) {
 	attempt := t.branch.Holder.Attempt
 	mode := t.branch.Mode
@@ -42,10 +43,10 @@ func (s *txnStates) callReturned(sched *scheduler, queues *planQueues, grain wir
 		mayRelease = t.state&nested == 0 && queues.returned(commit.Place{Attempt: attempt, Grain: grain})
 	}
 
-	switch drafted := s.drafted(sched); {
-	case !drafted && mode&link.ModeLight != 0:
+	switch hasDraft := s.hasDraft(sched); {
+	case !hasDraft && mode&link.ModeLight != 0:
 		return sched.signal(sched.turnstile.Unlock(attempt))
-	case !drafted || !mayRelease || mode&link.ModePass == 0 || !t.flags.has(succeeded):
+	case !hasDraft || !mayRelease || mode&link.ModePass == 0 || !t.flags.has(succeeded):
 		return nil
 	}
 
@@ -92,9 +93,10 @@ func (a *activation) releaseOwnEarly(t *turn, branch *link.Branch) (released boo
 
 	// alone is true if no other turn is nested in t or waits for it here, and the attempt is the one that is open in t.
 	alone := len(sched.turnHolders) == 1 && t.state&nested == 0 && t.openBranch.Load() == branch
-	if holder == branch.Holder && alone && a.states.drafted(sched) && branch.Err() == nil && (onlyStates(sched.impl) || a.host.faults.releaseWithFields.On()) {
-		// The turnstile lets no attempt release the lock while it has the turn. So the transaction releases the turn first, and
-		// reacquires it if the release fails.
+	if holder == branch.Holder && alone && a.states.hasDraft(sched) && branch.Err() == nil &&
+		(hasOnlyTxnState(sched.impl) || a.host.faults.releaseWithFields.On()) {
+		// The turnstile lets no attempt release the lock while it has the turn. So the transaction releases the turn first
+		// (CloseBlock), and reacquires it (OpenBlock) if the release fails.
 		sched.turnstile.CloseBlock(t.call)
 		released, wounds = a.states.releaseEarly(sched, a.id(), branch)
 		if released {
@@ -108,26 +110,26 @@ func (a *activation) releaseOwnEarly(t *turn, branch *link.Branch) (released boo
 	return released
 }
 
-// onlyStates reports whether a grain has no fields other than grains.Implements and txn.State.
-func onlyStates(impl any) bool { return onlyStatesType(reflect.TypeOf(impl)) }
+// hasOnlyTxnState reports whether a grain has no fields other than grains.Implements and txn.State.
+func hasOnlyTxnState(impl any) bool { return typeHasOnlyTxnState(reflect.TypeOf(impl)) }
 
-// onlyStatesType returns the result of isOnlyStates, which it caches by type.
-func onlyStatesType(t reflect.Type) bool {
-	only, known := hasOnlyStates.Load(t)
+// typeHasOnlyTxnState returns the result of hasOnlyTxnFields, which it caches by type.
+func typeHasOnlyTxnState(t reflect.Type) bool {
+	only, known := onlyTxnStateCache.Load(t)
 	if !known {
-		only = isOnlyStates(t)
-		hasOnlyStates.Store(t, only)
+		only = hasOnlyTxnFields(t)
+		onlyTxnStateCache.Store(t, only)
 	}
 
 	return only.(bool)
 }
 
-// hasOnlyStates caches the results of onlyStates by type.
-var hasOnlyStates sync.Map
+// onlyTxnStateCache caches the results of hasOnlyTxnFields by type.
+var onlyTxnStateCache sync.Map
 
-// isOnlyStates reports whether t points to a struct with no fields other than grains.Implements, txn.State and the Unimplemented
+// hasOnlyTxnFields reports whether t points to a struct with no fields other than grains.Implements, txn.State and the Unimplemented
 // struct of a gRPC service.
-func isOnlyStates(t reflect.Type) bool {
+func hasOnlyTxnFields(t reflect.Type) bool {
 	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Struct {
 		return false
 	}

@@ -34,7 +34,8 @@ func (a *activation) call(ctx context.Context, target wire.ID, c wire.Invocation
 	t := turnOf(ctx)
 	isOwnTurn := t != nil && t.activation == a
 	if isOwnTurn {
-		// If a planned transaction that began in this turn makes the call, it may first release its own grain early (plan.go).
+		// If a planned transaction that began in this turn makes the call, PassOwn may first release this grain's lock early
+		// (plan.go).
 		if branch := t.openBranch.Load(); branch != nil && branch.PassOwn != nil && branch == link.BranchOf(wire.BlockOf(ctx)) {
 			branch.PassOwn(branch, target)
 		}
@@ -183,11 +184,11 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) (e
 	}
 
 	if err != nil {
-		branch.Doom(fmt.Errorf("variable %s: %w", variable, err))
+		branch.Doom(fmt.Errorf("variable %s: %w", variable, err)) // the attempt can no longer commit
 		return fmt.Errorf("variable %s: %w", variable, err)
 	}
 
-	a.reportOwn(t, branch)
+	a.reportIfInitiator(t, branch)
 	stopwatchOf(t).restart()
 	return nil
 }
@@ -247,7 +248,7 @@ func (a *activation) Keys(ctx context.Context, family string) ([]string, error) 
 	return keys, a.afterWait(ctx, err)
 }
 
-// Follow implements wire.Engine.
+// Follow implements wire.Engine. It subscribes to a view.
 func (a *activation) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	f, err := a.host.Engine.Follow(ctx, node)
 	return f, a.afterWait(ctx, err)
@@ -259,7 +260,8 @@ func (a *activation) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome
 	return o, a.afterWait(ctx, err)
 }
 
-// CommitPosition returns the result of Config.CommitPosition, or 0 if that is nil. Sagas use it for the wire.Cause of a step.
+// CommitPosition returns the result of Config.CommitPosition, or 0 if that is nil. Sagas use it so that a step's reads of
+// variables see the commit that caused the step (wire.Cause).
 func (a *activation) CommitPosition() uint64 {
 	if a.host.CommitPosition == nil {
 		return 0

@@ -20,8 +20,8 @@ import (
 // it is first in the grain's plan queue. It refuses a call that would have to wait, if the silo may not begin turns here or the
 // grain's queue is full. Then it requests the turn from the scheduler.
 //
-// inRunningTurn is true if the call may run even where no new turn may start, as in a sealed slot. That holds for a call that is
-// a part of a running turn, and for a call that [scheduler.isAdmittedDuringMove] accepts.
+// inRunningTurn is true if the call may run even where no new turn may start, as in a slot that is sealed for a move. That holds
+// for a call that is a part of a running turn, and for a call that [scheduler.isAdmittedDuringMove] accepts.
 func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *request) (inRunningTurn bool, err error) {
 	h := a.host
 	sched := &a.scheduler
@@ -31,7 +31,7 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 			return false, r.refuseAttemptOver(a.id())
 		}
 
-		if !a.isWorker() { // a worker has nothing to lock
+		if !a.isWorker() { // a stateless worker has nothing to lock
 			holder = holderOf(t.branch, t.callerTurn != nil || len(t.chain) > 0)
 		}
 		if t.branch.Mode&link.ModePlanned != 0 && reentered.nestedIn == 0 {
@@ -71,8 +71,8 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 		return false, h.limits.refuseAtGrain(a.id(), r)
 	}
 
-	// The turnstile's Passes is false if the call would have to wait. Refuse it now if it could not run afterwards, or if the
-	// queue is full. The scheduler is unlocked in between, so its conditions are tested again.
+	// The turnstile is the scheduler's state machine. Its Passes is false if the call would have to wait. Refuse it now if it
+	// could not run afterwards, or if the queue is full. The scheduler is unlocked in between, so its conditions are tested again.
 	if !inRunningTurn && sched.phase == serving && !sched.turnstile.Passes(holder, reentered.nestedIn, share) {
 		sched.unlock()
 		if _, err := a.mayBegin(h.Standing(), r.callerGrant, false); err != nil {
@@ -165,8 +165,8 @@ func (a *activation) expired(ctx context.Context, r *request, reason error) erro
 	return &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + reason.Error(), Ended: wire.EndOf(ctx)}
 }
 
-// refuseAttemptOver refuses a call whose attempt has ended here. It also dooms the attempt, because no retry of the call may run
-// in it.
+// refuseAttemptOver refuses a call whose attempt has ended here. It also keeps the attempt from committing (Doom), because no
+// retry of the call may run in it.
 func (r *request) refuseAttemptOver(target wire.ID) error {
 	err := &wire.CallError{To: target, Method: r.name, Cause: wire.ErrAborted, Detail: "the transaction's attempt is over"}
 	r.branch.Doom(err)
@@ -188,7 +188,7 @@ func (a *activation) exit(t *turn) {
 	a.scheduler.unlockAndWound(exitLocked(t))
 }
 
-// exitLocked is exit with the scheduler locked. It returns the attempts to wound after unlocking.
+// exitLocked is exit with the scheduler locked. It returns the attempts to wound (abort) after unlocking.
 func exitLocked(t *turn) []commit.Attempt {
 	a := t.activation
 	sched := &a.scheduler

@@ -200,8 +200,8 @@ func (h *Host) Planned() int {
 	return h.planQueues.state.Len()
 }
 
-// OnlyStates is onlyStates.
-var OnlyStates = onlyStates
+// OnlyStates is hasOnlyTxnState.
+var OnlyStates = hasOnlyTxnState
 
 // Given is how many bytes are kept here for attempts that read without locks.
 func (h *Host) Given() int {

@@ -43,7 +43,7 @@ func (a *activation) handOver(opts stopOptions) {
 	}
 
 	m := handover{a.id(), a.grant(), inMemoryState, opts.seal}
-	m.grant.Token = opts.token // the slot's current token, which a merge of pools raises without changing the holder
+	m.grant.Token = opts.token // the slot's current fencing token, which a merge of pools (see doc.go) raises without a move
 	if err == nil && opts.dest == h.Self {
 		err = h.handovers.put(m)
 	} else if err == nil {
@@ -61,7 +61,7 @@ func (a *activation) handOver(opts stopOptions) {
 //pb:options always
 type handover struct {
 	id            wire.ID    `pb:"1=Key"`
-	grant         view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // the grant under which the grain was active
+	grant         view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // the slot and fencing token of the activation
 	inMemoryState []byte     `pb:"3,copy"`
 	seal          sealID     `pb:"6,if=v.seal.membership!=0"` // silos of release 0.5 send none
 }
@@ -175,8 +175,9 @@ func (s *handovers) put(m handover) error {
 	return nil
 }
 
-// applyMembership checks the slot of each stored handover, if the membership t is newer than the last one. The handover
-// stays while the slot is sealed, and while this silo holds the slot under the very next token. Otherwise it is dropped.
+// applyMembership checks the slot of each stored handover, if the membership t is newer than the last one. The handover stays
+// while the slot is sealed for its move (seal.go), and while this silo holds the slot under the very next token. Otherwise it is
+// dropped.
 func (s *handovers) applyMembership(t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,9 +198,10 @@ func (s *handovers) applyMembership(t *view.Table) {
 		case ok && row.Token <= m.senderToken && !m.seal.isValidIn(t, row): // its holder may serve it again
 			s.drop(id)
 		case ok && row.Token <= m.senderToken: // the slot has not moved yet
-			// A token is the number of the membership in which the slot was acquired. The next case keeps the state under the
-			// token that is known to follow m.senderToken. The case after it learns that token: either this silo has missed no
-			// membership, or the slot was acquired in the first membership that it has missed.
+
+		// A token is the number of the membership in which the slot was acquired. The next case keeps the state under the
+		// token that is known to follow m.senderToken. The case after it learns that token: either this silo has missed no
+		// membership, or the slot was acquired in the first membership that it has missed.
 		case ok && row.Holder.ID == s.config.Self && row.Token == m.nextToken:
 		case ok && row.Holder.ID == s.config.Self && m.nextToken == 0 && (t.Number == next || row.Token == next):
 			m.nextToken = row.Token

@@ -21,11 +21,11 @@ import (
 // calls are far lower.
 const hookCall commit.CallID = 1 << 62
 
-// headStart is longer than any transaction is expected to take.
+// headStart is the age that one waiting hook adds to a transaction. It is longer than any transaction is expected to take.
 const headStart = time.Hour
 
 // HeadStart returns how much is added to the age of a transaction that begins under ctx. The amount grows with each hook that
-// waits for the transaction, so that the transaction wounds the transactions that wait for those hooks.
+// waits for the transaction, so that the transaction wounds (aborts) the transactions that wait for those hooks.
 func HeadStart(ctx context.Context) (age time.Duration) {
 	for t := turnOf(ctx); t != nil; t = t.callerTurn {
 		if t.isHook() {

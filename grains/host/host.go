@@ -97,7 +97,7 @@ type Opener interface {
 	// Submitted records that the attempt is waiting for its commit. mayEnd is true if no later turn can distinguish it from a
 	// committed attempt.
 	Submitted(mayEnd bool)
-	// Planner returns nil if a transaction that begins in this turn cannot follow a plan.
+	// Planner returns nil if a transaction that begins in this turn cannot follow a plan, which lists the grains that it will call.
 	Planner(plan []wire.ID) Planner
 }
 
@@ -106,8 +106,8 @@ type Config struct {
 	Self  view.SiloID
 	Addr  string // the address at which this silo is reached
 	Views *view.Holder
-	// Standing returns which slots this silo may serve, and never nil. Now reads the clock of its lease. Both are called often,
-	// from many goroutines.
+	// Standing returns the lease state, which lists the slots that this silo may serve, and never nil. Now reads the clock of its
+	// lease. Both are called often, from many goroutines.
 	Standing func() *view.Standing
 	Now      func() time.Duration
 	Kinds    map[string]wire.Kind
@@ -248,7 +248,7 @@ type faults struct {
 	compareHolders   mutations.Switch // an activation ends only if the newest membership gives its slot to another silo
 	forwardAgain     mutations.Switch // calls that were already forwarded are forwarded again
 	trustForwarded   mutations.Switch // calls that silos forward count as those silos' own calls
-	drainAtOnce      mutations.Switch // sealed slots are released while turns are still running
+	drainAtOnce      mutations.Switch // moving slots are released while turns are still running
 	useStaleHandover mutations.Switch // handed-over state is used even if another silo has served the grain since
 	skipCompatCheck  mutations.Switch // calls are served although the caller's build numbers the methods and fields differently
 
@@ -314,7 +314,7 @@ func New(c Config) *Host {
 	h.limits = limits{config: &h.Config, faults: &h.faults}
 	h.durable = durableStates{config: &h.Config}
 	h.attempts = attemptTable{
-		config: &h.Config, faults: &h.faults, table: &h.table, planQueues: &h.planQueues, epoch: rand.Uint64(), attempts: map[commit.Attempt]*attempt{},
+		config: &h.Config, faults: &h.faults, table: &h.table, planQueues: &h.planQueues, numberBase: rand.Uint64(), attempts: map[commit.Attempt]*attempt{},
 	}
 	h.schedulerShared = schedulerShared{wound: h.attempts.wound, faults: &h.faults}
 	h.handovers = handovers{config: &h.Config, faults: &h.faults, ownership: &h.ownership, draining: &h.draining, byGrain: map[wire.ID]*storedHandover{}}
@@ -487,9 +487,9 @@ func (h *Host) watch(moved <-chan struct{}) {
 	}
 }
 
-// endLostActivations ends the activations whose grant the silo no longer holds. It compares tokens, not holders: when several
-// memberships arrive together only the last is seen, and a slot that was elsewhere for a while may be back here in that
-// membership.
+// endLostActivations ends the activations whose grant (a slot with its fencing token) the silo no longer holds. It compares
+// tokens, not holders: when several memberships arrive together only the last is seen, and a slot that was elsewhere for a while
+// may be back here in that membership.
 func (h *Host) endLostActivations() {
 	h.table.each(func(a *activation) bool {
 		// Fetch the membership again for each activation: a membership that is older than the activation does not contain its

@@ -64,7 +64,7 @@ func (h *Host) isPlaced(ctx context.Context, id wire.ID) (bool, error) {
 
 	if directory.CatchUp(ctx) != nil {
 		return false, &view.Refusal{
-			Reason: view.Unplaced,
+			Reason: view.Unplaced, // the grain's slot is not known
 			Silo:   view.Run{ID: h.Self},
 			Kind:   id.Kind(),
 			Slot:   view.Slot(id),

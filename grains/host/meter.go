@@ -58,12 +58,12 @@ func NewMeter(kinds map[string]wire.Kind) *Meter {
 }
 
 // MayMove reports whether the grains of a kind may be co-located with the ledger's leader. They must have only transactional
-// state, and no directive for their placement. The kind may be nil.
+// state, have no directive for their placement, and not be the framework's own (Sealed). The kind may be nil.
 //
 // A kind with ordered methods must not be co-located. One silo lacks the capacity for the queues of all others, so a move
 // could lose calls.
 func MayMove(k *wire.GrainKind) bool {
-	return k != nil && !HasPlacement(k) && !k.Sealed && !k.HasOrdered() && k.Impl != nil && isOnlyStates(reflect.PointerTo(k.Impl))
+	return k != nil && !HasPlacement(k) && !k.Sealed && !k.HasOrdered() && k.Impl != nil && hasOnlyTxnFields(reflect.PointerTo(k.Impl))
 }
 
 // HasPlacement reports whether a directive determines where the grains of a kind are placed.

@@ -71,7 +71,8 @@ func (s *observerTable) end(a *activation) {
 	}
 }
 
-// Observe implements wire.ObserverHost: the observer is called in turns of the grain, until the activation ends.
+// Observe implements wire.ObserverHost: the observer is called in turns of the grain, until the activation ends. handler gets each
+// such call, as a wire.Told.
 func (a *activation) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	if a.host.Observers == nil {
 		return ref, nil, fmt.Errorf("observing: %w", wire.ErrUnsupported)
@@ -120,8 +121,8 @@ func (a *activation) Tell(ctx context.Context, observer wire.ObserverRef, t wire
 
 	err := a.host.Observers.Tell(ctx, observer, t)
 
-	// Inside a transaction the call is buffered until the attempt ends. If the notice of its end is lost, the attemptMonitor
-	// queries the coordinator.
+	// Inside a transaction the call is buffered until the attempt ends. If the coordinator's notice of that end is lost, the
+	// attemptMonitor queries the coordinator.
 	if branch := link.BranchOf(wire.BlockOf(ctx)); branch != nil && err == nil {
 		a.host.attempts.register(branch.Holder.Attempt, branch.Coordinator)
 	}
@@ -132,6 +133,6 @@ func (a *activation) Tell(ctx context.Context, observer wire.ObserverRef, t wire
 // notifyObservers passes a notice about an attempt to Config.Observers, which may hold calls that were made in the attempt.
 func (p *attemptTable) notifyObservers(n link.Notice) {
 	if holder, ok := p.config.Observers.(*link.Observers); ok {
-		holder.Settle(n)
+		holder.Settle(n) // sends or discards those calls, if the attempt has ended
 	}
 }

@@ -61,7 +61,7 @@ func (h *Host) isQueued(target wire.ID, r *request) bool {
 // afterQueue makes an ordinary call wait for the ordered calls of its grain. It returns the activation at which the call
 // continues. On failure it returns a, and one of the errors of Host.tryCall.
 func (h *Host) afterQueue(ctx context.Context, a *activation, r *request) (*activation, error) {
-	// A transaction may hold a lock that a queued call needs, and could not be wounded while it waits here.
+	// A transaction may hold a lock that a queued call needs, and an older transaction could not abort (wound) it while it waits here.
 	if r.queue != nil || r.internal || r.background != nil || r.branch != nil {
 		return a, nil
 	}
@@ -272,7 +272,7 @@ const (
 
 // run runs the calls of a queue until none is left, or the queue stops.
 func (s *orderedQueues) run(q *orderedQueue) {
-	actor.DeepStack()
+	actor.DeepStack() // grows the goroutine's stack in advance
 
 	returned := false
 	defer func() {

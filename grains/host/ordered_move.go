@@ -15,16 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file handles the queues of ordered calls when slots move and when the silo stops. A draining slot waits for the calls that
-// were queued before. The calls that are left once the sealed slot has no activations are copied to the slot's target (its next
-// holder), before the slot is released. If the target changes before the release is logged, the release has no effect, and the
-// slot is sealed and copied again (view.Seal).
+// This file handles the queues of ordered calls when slots move and when the silo stops. A slot that is about to move first waits
+// for the calls that were queued before (winddown.go), and is then sealed against new turns (seal.go). The calls that are left
+// once it has no activations are copied to the slot's target (its next holder), before the slot is released. If the target changes
+// before the release is logged, the release has no effect, and the slot is sealed and copied again (view.Seal).
 //
-// The old holder keeps its copy, because it may get the slot back. Only the silo that holds the slot under the very next token runs
-// its copy, and all others drop theirs. So no call runs twice, or after a call that a later holder has queued.
+// The old holder keeps its copy, because it may get the slot back. Only the silo that holds the slot under the very next fencing
+// token runs its copy, and all others drop theirs. So no call runs twice, or after a call that a later holder has queued.
 //
-// When pools are split or merged, the holder forgets its seals, and may serve the slot again under the same token. So a copy is also
-// dropped if the slot gets another pool before it has moved (sealID).
+// When pools (sets of kinds that the same silos host) are split or merged, the holder forgets its seals, and may serve the slot
+// again under the same token. So a copy is also dropped if the slot gets another pool before it has moved (sealID).
 
 const (
 	// copyAttempts is how often a queue is sent to a slot's target that does not confirm it.
@@ -39,7 +39,7 @@ const (
 // field 3 of that message, so silos of release 0.5 refuse it.
 type queuePart struct {
 	key   string     `pb:"1"`
-	grant view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // the grant under which the slot is sealed
+	grant view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // the sealed slot and its token
 	first uint64     `pb:"4"`                                                           // the index of calls[0] in the queue
 	calls [][]byte   `pb:"5,limit=maxPartCalls"`                                        // each is a link.CallRequest
 	seal  sealID     `pb:"6"`

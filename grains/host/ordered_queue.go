@@ -29,7 +29,7 @@ type queueState uint8
 
 const (
 	queueOpen     queueState = iota // this silo holds the grain
-	queueLeaving                    // the slot is sealed and has no activations; the calls are copied to its next holder
+	queueLeaving                    // the slot is sealed for a move and has no activations; the calls are copied to its next holder
 	queueArriving                   // the queue is such a copy, at the next holder
 	queueRemoved
 )
@@ -169,12 +169,13 @@ func (s *orderedQueues) add(ctx context.Context, target wire.ID, slot int, r *re
 // open returns the queue of a grain, or a new one that is not in byGrain yet. If the silo does not serve the grain, the error is
 // a *view.Refusal. It then returns a queue only if the slot is sealed, and has not been handed over.
 //
-// The lease state is read under the lock. So a seal finds each call that was queued without a refusal.
+// The lease state (view.Standing) lists the slots that this silo may serve, and is read under the lock. So a seal finds each call
+// that was queued without a refusal.
 func (s *orderedQueues) open(id wire.ID, slot int) (*orderedQueue, error) {
 	leaseState := s.host.Standing()
 	now := s.host.ownership.clock()
 	grant, refusal := leaseState.ActivateIn(now, id.Kind(), slot)
-	if refusal != nil && (!isMoving(refusal) || leaseState.Resume(now, grant) != nil) {
+	if refusal != nil && (!isMoving(refusal) || leaseState.Resume(now, grant) != nil) { // Resume accepts a sealed slot
 		return nil, refusal
 	}
 

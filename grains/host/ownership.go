@@ -17,9 +17,10 @@ import (
 // sent. A turn that fails one of the last two checks is fenced permanently (turn.fence). The checks run on the turn's own
 // goroutine.
 //
-// Each check asks the lease state whether the silo has a lease, and holds the slot under the activation's token. Standing.Begin
-// also refuses a sealed slot. Resume and Reply do not, so that the turns there can finish. A single check at the beginning would
-// not be enough: the lease may expire during any wait, and another silo may then activate the grain.
+// Each check asks the lease state (view.Standing) whether the silo has a lease, and holds the slot under the activation's fencing
+// token. Standing.Begin also refuses a slot that is sealed for a move (seal.go). Resume and Reply do not, so that the turns there
+// can finish. A single check at the beginning would not be enough: the lease may expire during any wait, and another silo may then
+// activate the grain.
 
 // ownership decides which grains this silo may serve now. An activation begins under a view.Grant: a slot with a fencing token.
 // Each check uses the newest view.Standing, and a fresh reading of the lease clock. ownership also remembers the newest token of
@@ -80,8 +81,8 @@ func (o *ownership) holds(id wire.ID) bool {
 }
 
 // holdsGrant reports whether a membership gives this silo the slot of an activation under its token, sealed or not. A merge of
-// pools raises tokens without moving slots. Standing.Finishes reports whether that has happened, in which case the activation's
-// turns may finish.
+// pools (sets of kinds that the same silos host) raises tokens without moving slots. Standing.Finishes reports whether that has
+// happened, in which case the activation's turns may finish.
 func (o *ownership) holdsGrant(t *view.Table, a *activation) bool {
 	if a.isWorker() {
 		return true

@@ -84,7 +84,7 @@ type parallelOpener struct{ *turn }
 // Root implements Opener. The transaction is only a part of the call, and never gets the call's id.
 func (o parallelOpener) Root() Root { return o.partRoot() }
 
-// Below implements Opener.
+// Below implements Opener. It derives the context of an attempt.
 func (parallelOpener) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	return context.WithCancelCause(ctx)
 }
@@ -107,5 +107,5 @@ func (o parallelOpener) Queue(ctx context.Context, _ commit.Holder, wait func())
 // Submitted implements Opener.
 func (parallelOpener) Submitted(bool) {}
 
-// Planner implements Opener. A plan needs the turn.
+// Planner implements Opener. A transaction with a plan (plan.go) needs the turn.
 func (parallelOpener) Planner([]wire.ID) Planner { return nil }

@@ -11,9 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// A sealed slot serves no calls until its last turn has ended, and cannot be reopened. That is too disruptive for a move that
-// only balances load. So such a slot is paused first: new calls wait briefly, and the move is abandoned unless all turns end
-// meanwhile.
+// A slot that is sealed for a move (seal.go) serves no calls until its last turn has ended, and cannot be reopened. That is too
+// disruptive for a move that only balances load. So such a slot is paused first: new calls wait briefly, and the move is abandoned
+// unless all turns end meanwhile.
 
 // pauseTime is how long turns may take to end in a paused slot.
 const pauseTime = 250 * time.Millisecond
@@ -57,7 +57,7 @@ func (h *Host) Rest(ctx context.Context, slots []view.Place) (busy []view.Place,
 	p := &slotPause{slots: map[kindSlot]view.Place{}, done: make(chan struct{})}
 	table := h.Standing().Table()
 	for _, place := range slots {
-		for _, kind := range table.Kinds(place.Pool) {
+		for _, kind := range table.Kinds(place.Pool) { // the kinds that share this slot
 			p.slots[kindSlot{kind, place.Slot}] = place
 		}
 	}

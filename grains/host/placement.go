@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The first call of some grains chooses their slot (wire.KindOptions.ChoosesSlot). The choice never changes. So leases and
+// The first call of some grains chooses their slot (wire.KindOptions.ChoosesSlot). The choice never changes. So leases and fencing
 // tokens guard such a grain like every other one in its slot, and it moves with that slot.
 
 // Directory keeps the slots that were chosen for grains.
@@ -70,8 +70,8 @@ func (h *Host) ensureSlot(ctx context.Context, id wire.ID, kind *wire.GrainKind)
 	return nil
 }
 
-// slotAt returns the first slot whose target is the given silo, starting from the slot of the grain's hash. If there is none, it
-// returns the slot of the hash.
+// slotAt returns the first slot whose target (its intended holder) is the given silo, starting from the slot of the grain's hash.
+// If there is none, it returns the slot of the hash.
 func slotAt(t *view.Table, id wire.ID, silo view.SiloID) int {
 	first := view.Slot(id)
 	for i := range view.Slots {

@@ -16,7 +16,7 @@ import (
 
 // A transaction with a plan names the grains that it will call. Before its function runs, its attempt gets a position in the plan
 // queue of each grain, ordered by its timestamp. Its calls wait until they are first in their queues. So planned transactions
-// reach all grains in the same order, and do not wound each other. [commit.Lines] has the rules. Plans only avoid aborts: the
+// reach all grains in the same order, and do not wound (abort) each other. [commit.Lines] has the rules. Plans only avoid aborts: the
 // ledger validates a planned transaction like any other.
 //
 // A commit.Place is the position of one attempt in one queue. A step is a grain of the plan, with the number of calls that it
@@ -68,7 +68,7 @@ func (l *planQueues) enter(r link.PlanRequest) link.PlanReply {
 // await returns when an attempt may call a grain, because it is first in that grain's queue, or when ctx ends.
 func (l *planQueues) await(ctx context.Context, place commit.Place) {
 	l.mu.Lock()
-	if l.state.Go(place) {
+	if l.state.Go(place) { // the call may run now
 		l.mu.Unlock()
 		return
 	}
@@ -146,7 +146,7 @@ type planner struct {
 
 // Planner implements Opener.
 func (t *turn) Planner(plan []wire.ID) Planner {
-	if t.isHook() || t.activation.isWorker() { // no call may run concurrently with a hook, and workers have no state to wait for
+	if t.isHook() || t.activation.isWorker() { // no call may run concurrently with a hook, and stateless workers have no state to wait for
 		return nil
 	}
 	return &planner{turn: t, plan: plan}
@@ -238,7 +238,7 @@ func (p *planner) Enter(ctx context.Context, holder commit.Holder) (participants
 	var requests sync.WaitGroup
 	for i := 1; i < len(others); i++ {
 		requests.Go(func() {
-			actor.DeepStack()
+			actor.DeepStack() // grows the goroutine's stack in advance
 			enterAt(&others[i])
 		})
 	}

@@ -90,8 +90,9 @@ func passTurn(ctx context.Context, t *turn, r *request) *turn {
 
 	sched := &t.activation.scheduler
 	sched.lock()
-	wounds := exitLocked(t)
+	wounds := exitLocked(t) // the attempts to abort after unlocking
 
+	// Passes reports whether a non-transactional call would get the turn without waiting.
 	var next *turn
 	if sched.phase == serving && len(sched.turns) == 0 && sched.turnstile.Passes(commit.Holder{}, 0, false) && !r.traits.ReadOnly && !r.traits.Reentrant {
 		next = newTurn(ctx, t.activation, r)

@@ -37,7 +37,7 @@ func (sched *scheduler) isPartOfRunningTurn(reentered reentry) bool {
 // forever, and the error is a wire.ErrCycle.
 func (a *activation) findReentry(t *turn, r *request) (reentered reentry, err error) {
 	if t.callerTurn == nil && len(t.chain) == 0 || a.host.faults.waitInCycles.On() || a.isWorker() {
-		return reentered, nil // a worker has another activation for the call: see acquireWorker
+		return reentered, nil // a stateless worker has another activation for the call: see acquireWorker
 	}
 
 	wouldDeadlock := false

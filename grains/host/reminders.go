@@ -16,9 +16,9 @@ import (
 // wire calls for them, and the writes that replace that state by compare-and-swap, outside of transactions. Those writes set the
 // reminders that delete a value of durable state when its time to live is over.
 //
-// Coordinator.Swap changes the record in the ledger directly, bypassing the activation's cell. So each such write is followed by
-// unloadReminders, which makes the next transaction load the record again. If the cell stays stale because a transaction is using
-// it, the ledger refuses the transactions that have read it.
+// Coordinator.Swap changes the record in the ledger directly, bypassing the activation's in-memory copy (a cell). So each such
+// write is followed by unloadReminders, which makes the next transaction load the record again. If the cell stays stale because a
+// transaction is using it, the ledger refuses the transactions that have read it.
 
 var _ wire.ReminderWriter = (*activation)(nil)
 
@@ -35,7 +35,8 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 			reminders, err = change(reminders)
 		}
 
-		// The grant is checked after the read. If this silo still has the grain, no later activation has written the record.
+		// afterWait checks the ownership of the grain after the read. If this silo still has the grain, no later activation has
+		// written the record.
 		return wire.ReminderCodec.Append(nil, reminders), a.afterWait(ctx, err)
 	})
 	if err != nil {
@@ -68,13 +69,14 @@ func (a *activation) keepTurnForReminders(ctx context.Context, t *turn) {
 
 // remindersAreBusy reports whether a transaction that uses the reminders could have to wait for another. The scheduler is locked.
 func (a *activation) remindersAreBusy() bool {
-	_, locked := a.scheduler.turnstile.Held()
+	_, locked := a.scheduler.turnstile.Held() // whether an attempt has the lock of the transactional state
 	reminders := a.states.find(wire.ReminderState)
 
 	return locked || reminders != nil && reminders.versions.Tentative()
 }
 
-// holderWaits reports whether an attempt that has the lock, or has released it early, waits for the turn. The scheduler is locked.
+// holderWaits reports whether an attempt that has the lock, or has released it early (Passed), waits for the turn. The scheduler
+// is locked.
 func (sched *scheduler) holderWaits() bool {
 	holder, _ := sched.turnstile.Held()
 	for _, w := range sched.waiting {
@@ -117,7 +119,7 @@ func (a *activation) LockReminders(ctx context.Context) (unlock func()) {
 	}
 }
 
-// Restored implements wire.ReminderWriter.
+// Restored implements wire.ReminderWriter. It returns when the cluster was restored from a backup: see Config.Restored.
 func (a *activation) Restored() time.Time {
 	if a.host.Restored == nil {
 		return time.Time{}
@@ -125,7 +127,7 @@ func (a *activation) Restored() time.Time {
 	return a.host.Restored(a.id().Kind())
 }
 
-// Finished implements wire.ReminderKeeper.
+// Finished implements wire.ReminderKeeper. It reports whether r needs no more delivery.
 func (a *activation) Finished(r wire.Reminder) bool {
 	return a.host.Work != nil && a.host.Work.Finished(a.id(), r.ID)
 }

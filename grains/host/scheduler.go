@@ -12,7 +12,8 @@ import (
 )
 
 // scheduler is the turn scheduler of one activation: it decides which calls may run. It owns the turns, the calls that wait for a
-// turn, and the phase of deactivation. [commit.Turnstile] has the rules. The scheduler adds the mutex and the waiting goroutines.
+// turn, and the phase of deactivation. [commit.Turnstile] is the state machine with the rules. The scheduler adds the mutex and
+// the waiting goroutines.
 //
 // This file covers locking and waiting. scheduler_turns.go covers how a call acquires and releases its turn, scheduler_yield.go how
 // a turn is yielded temporarily, and scheduler_end.go how the activation ends.
@@ -34,7 +35,7 @@ type scheduler struct {
 
 // schedulerShared holds what all schedulers of a host need from that host.
 type schedulerShared struct {
-	// wound tells the coordinator of an attempt that an older transaction needs something that the attempt holds.
+	// wound asks the coordinator of an attempt to abort it, because an older transaction needs something that it holds (wound-wait).
 	wound  func(commit.Attempt)
 	faults *faults
 }
@@ -50,7 +51,7 @@ type busyState struct {
 	yielded     int              // turns and calls that do not have the turn now, but keep the activation from ending
 	streams     *wire.Streams    // the open iterators; nil while there are none
 	startup     *startup         // nil unless the grain is being activated
-	secondary   *secondary       // nil unless a secondary activation may have newer reminders
+	secondary   *secondary       // nil unless a secondary activation (secondary.go) may have newer reminders
 	backlog     []commit.CallID  // the durable calls and events that wait for the turn, the oldest first
 	primaryOnly []commit.ID      // the most recent transactions that must not use the secondary activation
 	youngest    commit.Timestamp // the timestamp of the youngest transaction that a turn has opened or planned here
@@ -86,7 +87,7 @@ func (sched *scheduler) unlock() {
 		w.backlog = nil
 		w.primaryOnly = nil
 		w.youngest = commit.Timestamp{}
-		_ = w.turnstile.Warm() // undoes Cold, because the next scheduler that takes it from the pool may have an activated grain
+		_ = w.turnstile.Warm() // clears the "not activated yet" mark, because the next scheduler to take it may have an activated grain
 		busyStatePool.Put(w)
 	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that transactions have used keeps its busyState
 		w.waiting = nil

@@ -27,7 +27,7 @@ type endSignals struct {
 	drained    chan struct{} // closed when it refuses calls and no turn is left
 	terminated chan struct{} // closed when another activation may replace it
 
-	// These two fields are for a draining slot (winddown.go).
+	// These two fields are for a slot that is about to move (winddown.go).
 	waits            map[chan struct{}]*turn // see leaveSignal
 	refusesIterators bool
 }
@@ -57,7 +57,8 @@ func (sched *scheduler) terminated() <-chan struct{} {
 	return sched.endSignals().terminated
 }
 
-// refuseCalls refuses the waiting calls, and all future calls. Turns that are running or yielded continue. The scheduler is locked.
+// refuseCalls refuses the waiting calls, and all future calls. Turns that are running or yielded continue. It returns the attempts
+// to wound (abort) after unlocking. The scheduler is locked.
 func (sched *scheduler) refuseCalls() (wounds []commit.Attempt) {
 	sched.moving = false
 	if sched.phase == serving {
@@ -139,7 +140,7 @@ func (sched *scheduler) beginStop(moves bool) (first bool, ready <-chan struct{}
 
 	sched.unlockAndWound(wounds)
 	if streams != nil {
-		streams.Leave()
+		streams.Leave() // ends the iterators that are waiting, or that no call is waiting for
 	}
 
 	return first, ready

@@ -12,7 +12,8 @@ import (
 )
 
 // This file covers how a call acquires and releases the turn of a [scheduler], and how a transaction acquires the lock of the grain's
-// transactional state. activation.enter and activation.exit call these steps in order.
+// transactional state. activation.enter and activation.exit call these steps in order. The scheduler's state machine,
+// commit.Turnstile, makes the decisions, including which younger attempts to wound (abort) for an older transaction.
 
 // requestTurn requests the turn for a new call. If the call has to wait, it returns the waiter. holder is the call's attempt, and
 // nestedIn is the turn that the call is nested in, or 0. share is true if the call only reads, inRunningTurn if it is a part of a
@@ -35,8 +36,8 @@ func (sched *scheduler) requestTurn(
 		sched.backlog = append(sched.backlog, t.call)
 	}
 
-	// The turn that this attempt waits for may belong to a transaction that is queued behind the attempt for serial execution. So
-	// the attempt reports that it waits, which lets the next transaction in that queue begin.
+	// The turn that this attempt waits for may belong to a transaction that is queued behind the attempt for serial execution (see
+	// doc.go). So the attempt reports that it waits, which lets the next transaction in that queue begin.
 	if t.branch != nil && (sched.startup != nil || sched.hasWaitingTurn()) {
 		t.branch.Waits()
 	}
@@ -50,7 +51,7 @@ func (sched *scheduler) requestTurn(
 // arrive asks the turnstile for the turn. If the turn is not granted, w is the waiter for it. The scheduler is locked.
 func (sched *scheduler) arrive(t *turn, holder commit.Holder, nestedIn commit.CallID, share bool) (granted bool, w *waiter, wounds []commit.Attempt) {
 	if sched.impl == nil {
-		// Readers get the turn exclusively until one of them has activated the grain: see setInstance.
+		// Cold makes readers get the turn exclusively until one of them has activated the grain: see setInstance.
 		sched.turnstile.Cold()
 	}
 
@@ -208,7 +209,8 @@ func (sched *scheduler) closeTransaction(call commit.CallID) {
 	sched.turnstile.CloseBlock(call)
 }
 
-// errNoLock dooms an attempt, so that the transaction retries instead of treating it as an error of its own function.
+// errNoLock aborts an attempt (link.Branch.Doom), so that the transaction retries instead of treating it as an error of its own
+// function.
 var errNoLock = fmt.Errorf("the attempt is over, or the activation ends: %w", wire.ErrAborted)
 
 // lockStates waits until an attempt has the lock of the grain's transactional state.
@@ -221,7 +223,7 @@ func (sched *scheduler) lockStates(ctx context.Context, t *turn, branch *link.Br
 		return errNoLock
 	}
 
-	if sched.turnstile.Passed(branch.Holder.Attempt) {
+	if sched.turnstile.Passed(branch.Holder.Attempt) { // it has released the lock early
 		sched.unlock()
 		branch.Doom(errReleased)
 		return errReleased

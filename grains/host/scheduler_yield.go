@@ -69,7 +69,7 @@ func (sched *scheduler) yieldForOneCall(t *turn) bool {
 
 // reacquire undoes yieldForOneCall, and returns when t has the turn again. If several calls of t are in progress, the turn is reacquired
 // after the last of them, because until then one of them may have to call back into this grain. holder is the attempt that is
-// about to begin in t, if any. It wounds younger attempts.
+// about to begin in t, if any. It wounds (aborts) younger attempts.
 func (sched *scheduler) reacquire(t *turn, holder commit.Holder) {
 	sched.lock()
 	defer sched.unlock()
@@ -126,7 +126,8 @@ func (sched *scheduler) requestTurnAgain(t *turn, holder commit.Holder) bool {
 
 	sched.lock()
 
-	// If the turnstile has refused the attempt, the method still needs its turn, and asks as a non-transactional call.
+	// If the turnstile, the scheduler's state machine, has refused the attempt, the method still needs its turn. It then asks as a
+	// non-transactional call, for which IsPlain is true.
 	if t.state&exited == 0 && !granted && !w.granted && !holder.IsPlain() { // the attempt has ended meanwhile
 		return sched.requestTurnAgain(t, commit.Holder{})
 	}
@@ -205,7 +206,8 @@ func (sched *scheduler) pin(t *turn) (waited, ok bool) {
 	sched.yielded++
 	sched.turnHolders = slices.DeleteFunc(sched.turnHolders, func(c commit.CallID) bool { return c == t.call })
 
-	// The reader releases its share while it waits, because two readers that kept their shares would deadlock.
+	// Alone requests the turn exclusively. The reader releases its share while it waits, because two readers that kept their
+	// shares would deadlock.
 	granted, signals := sched.turnstile.Alone(t.call)
 	var w *waiter
 	if !granted {

@@ -11,10 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file ends activations because their slots leave this silo. For a graceful move, the silo seals the slots and calls Seal,
-// and gives each slot away when Seal reports it as drained, which means that it has no activation left. Each activation is
-// stopped on a goroutine of its own, and is fenced if its turns take too long. Drop is for a silo that has lost all its slots
-// already.
+// This file ends activations because their slots leave this silo. For a graceful move, the silo seals the slots, so that no new
+// turn begins there. It then calls Seal, and gives each slot away when Seal reports it as drained, which means that it has no
+// activation left. Each activation is stopped on a goroutine of its own, and is fenced if its turns take too long. Drop is for a
+// silo that has lost all its slots already.
 
 const (
 	// drainBatchDelay is how long drained slots wait for other slots, so that they are reported in one batch.
@@ -25,8 +25,9 @@ const (
 	returnTimeout = 250 * time.Millisecond
 )
 
-// sealID identifies the seal under which a grain's in-memory state or its queue of ordered calls was sent. A token is not enough:
-// when pools are split or merged, the holder forgets its seals, and may serve the slot again under the same token.
+// sealID identifies the seal under which a grain's in-memory state or its queue of ordered calls was sent. A fencing token is not
+// enough: when pools (sets of kinds that the same silos host) are split or merged, the holder forgets its seals, and may serve the
+// slot again under the same token.
 type sealID struct {
 	pool       uint64 `pb:"1"` // the slot's pool
 	membership uint64 `pb:"2"` // the number of a membership in which the slot was sealed in that pool
@@ -45,8 +46,8 @@ func (s sealID) isValidIn(t *view.Table, row view.Row) bool {
 // These calls come one at a time, on another goroutine. Each row is reported once, unless the host stops meanwhile, and does not
 // wait for other rows to drain.
 //
-// The lease state in which these rows are sealed must have been published before: a turn that begins after that is refused, and
-// one that began before is seen here.
+// The lease state (view.Standing) in which these rows are sealed must have been published before: a turn that begins after that is
+// refused, and one that began before is seen here.
 func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) { h.SealWithin(rows, nil, drained) }
 
 // SealWithin is Seal for rows that were passed to [Host.WindDown]. The long-running work that the silo has been waiting for since
@@ -59,7 +60,7 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 
-	mutations.Pause("slots/sealed")
+	mutations.Pause("slots/sealed") // the simulator may inject a delay here
 	membership := h.Standing().Table()
 	index := membership.IndexRows(rows)
 	h.ordered.interrupt(index)

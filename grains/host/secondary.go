@@ -51,8 +51,8 @@ type secondary struct {
 
 // mayUseSecondary reports whether a secondary activation may serve a call. The call must only list or change reminders and
 // durable calls. It must not be at the secondary activation already, be a one-way call from another node, or reenter a turn of
-// this grain. A transaction cannot use both activations, and a plan knows only one. So the call's attempt must not have used this
-// activation or have a plan, and its transaction must not be restricted to the primary activation (restrictToPrimary).
+// this grain. A transaction cannot use both activations, and a plan (plan.go) knows only one. So the call's attempt must not have
+// used this activation or have a plan, and its transaction must not be restricted to the primary activation (restrictToPrimary).
 func (a *activation) mayUseSecondary(r *request, reentered reentry) bool {
 	if !wire.IsAboutReminders(r.method) || r.diverted || r.onAdmitted != nil || a.isWorker() || reentered != (reentry{}) {
 		return false
@@ -94,8 +94,8 @@ func (sched *scheduler) restrictToPrimary(txID commit.ID) {
 }
 
 // restrictIfBothUsed is called after a call of a transaction, and when a hook reports its own transaction. Calls that a
-// transaction makes in parallel can reach both activations before either has reported. That dooms the attempt, and each further
-// attempt would do the same.
+// transaction makes in parallel can reach both activations before either has reported its reads and writes. That aborts the
+// attempt, and each further attempt would do the same.
 func restrictIfBothUsed(a *activation, branch *link.Branch) {
 	attempt := branch.Holder.Attempt
 	if a.hasUsedSecondary(branch) && a.host.attempts.hasReported(attempt, a) {
@@ -128,7 +128,7 @@ func (a *activation) hasSlowTurnLocked(elapsed time.Duration) bool {
 // allowsSecondary reports whether the grain is serving, and no transaction uses its own copy of the reminders. The scheduler is
 // locked.
 func (sched *scheduler) allowsSecondary(states *txnStates) bool {
-	holder, locked := sched.turnstile.Held()
+	holder, locked := sched.turnstile.Held() // the attempt that has the lock of the transactional state
 	inUse := func(c *cell) bool {
 		return c.key.State == wire.ReminderState && (locked && c.owner == holder.Attempt || c.versions.Tentative())
 	}
@@ -324,7 +324,7 @@ func (s *secondary) isIdle() bool {
 	return s.calls == 0 && s.scheduler.turnstile.Idle() && !s.states.any(func(c *cell) bool { return c.versions.Tentative() })
 }
 
-// hasReported reports whether an activation has given its record to the attempt's transaction.
+// hasReported reports whether an activation has given the attempt's read and write sets to its transaction.
 func (p *attemptTable) hasReported(id commit.Attempt, act *activation) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

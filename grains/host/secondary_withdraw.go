@@ -13,7 +13,8 @@ import (
 
 var errBeingWithdrawn = errors.New("a transaction is withdrawing it")
 
-// isWorkStored is Work.Kept, except that it also sees the changes that the secondary activation makes while the query runs.
+// isWorkStored reports whether the work of a delivery is still stored at its grain (b.Keeper). Unlike Work.Kept, it also sees the
+// changes that the secondary activation makes while the query runs.
 func isWorkStored(ctx context.Context, a *activation, b wire.Background) (bool, error) {
 	exists, err := a.host.Work.Kept(ctx, b)
 	if !exists || err != nil || b.Keeper != a.id() {
@@ -35,8 +36,8 @@ func isWorkStored(ctx context.Context, a *activation, b wire.Background) (bool, 
 	return a.host.Work.Kept(ctx, b)
 }
 
-// lacksReminder reports whether the secondary activation has a copy or a draft of the reminders that lacks the reminder with this
-// id.
+// lacksReminder reports whether the secondary activation has a copy or an uncommitted draft of the reminders that lacks the
+// reminder with this id.
 func lacksReminder(s *secondary, id uint64) bool {
 	s.scheduler.lock()
 	defer s.scheduler.unlock()
@@ -48,7 +49,7 @@ func lacksReminder(s *secondary, id uint64) bool {
 
 	_, loaded := reminders.versions.Current()
 	if !loaded {
-		return reminders.versions.Tentative()
+		return reminders.versions.Tentative() // the outcome of a submitted change is not known yet
 	}
 
 	return !wire.Reminds(reminders.Cell, id)

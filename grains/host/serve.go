@@ -21,8 +21,8 @@ import (
 //
 // The status tells the caller whether the method may have run. So a call is only refused if it has certainly not run (the outcome
 // notRun), and any doubt becomes StatusUnknown. ranEarlier means that the call is a retry, and that the outcome of its
-// transaction was looked up instead. The reply to a transaction's call also carries the attempt's records and, if the attempt is
-// doomed, the reason.
+// transaction was looked up instead. The reply to a transaction's call also carries the attempt's read and write sets (records)
+// and, if the attempt can no longer commit, the reason.
 
 // Serve runs a call that came from another silo, or forwards it once to the silo that has the grain. It is the handler of
 // link.ServiceCalls. Calls from clients go to ServeClient instead.
@@ -100,7 +100,7 @@ func serveAndEncode(ctx context.Context, h *Host, s *callBuffers, size int, clie
 	// If the id is refused, reply holds the refusal, and there is nothing more to do.
 	reply = h.refuseForeignID(ctx, req, client)
 	if reply != nil {
-	} else if req.OneWay && req.Block.IsPlain() {
+	} else if req.OneWay && req.Block.IsPlain() { // IsPlain: outside of transactions
 		reply, refused = h.acceptOneWay(ctx, s)
 	} else {
 		reply, refused = h.serve(ctx, s, nil)

@@ -80,7 +80,7 @@ func (a *activation) activate(ctx context.Context, t *turn, r *request) (impl an
 
 	s := a.newStartup(t)
 	a.scheduler.beginStartup(s, t.call)
-	t.branch.Waits() // the hook's transactions may be queued behind this attempt for serial execution
+	t.branch.Waits() // the hook's transactions may be queued behind this attempt for serial execution (see doc.go)
 	go a.runStartup(s, impl, saved)
 
 	select {
@@ -131,7 +131,7 @@ func (a *activation) construct() (impl any, saved []wire.Saved, err error) {
 
 // newStartup returns a startup that inherits the request values of the first call, and nothing else from it.
 func (a *activation) newStartup(first *turn) *startup {
-	joinsTxn := mutations.Is(mutations.Hook)
+	joinsTxn := mutations.Is(mutations.Hook) // a fault that tests inject
 
 	values := wire.WithoutCallKey(first.Context)
 	if !joinsTxn {
@@ -281,7 +281,7 @@ func (sched *scheduler) endStartup(s *startup, now time.Duration) {
 	sched.noteUse(now)
 
 	wounds := sched.leave(s.turn)
-	wounds = append(wounds, sched.signal(sched.turnstile.Warm())...)
+	wounds = append(wounds, sched.signal(sched.turnstile.Warm())...) // Warm lets readers share the turn from now on
 	sched.checkDrained()
 	sched.unlockAndWound(wounds)
 }
@@ -315,8 +315,8 @@ func (sched *scheduler) failWaiters(failure *activationFailure) {
 	sched.unlockAndWound(sched.refuseCalls())
 }
 
-// A call that a startup makes may take minWoundDelay before the transactions that wait for the startup are wounded. The wounds
-// are repeated with exponential backoff, up to maxWoundDelay.
+// A call that a startup makes may take minWoundDelay before the transactions that wait for the startup are wounded (aborted). The
+// wounds are repeated with exponential backoff, up to maxWoundDelay.
 const (
 	minWoundDelay = 25 * time.Millisecond
 	maxWoundDelay = time.Second

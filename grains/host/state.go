@@ -13,14 +13,14 @@ import (
 // read or update, and Change with the new value. Touch:
 //
 //  1. joins the attempt to the attemptTable, and waits for the lock of the grain's state;
-//  2. waits until the cell's version may be read (state_tentative.go);
-//  3. makes the attempt the cell's owner, which discards the draft of an earlier attempt;
+//  2. waits until the version of the cell, the field's in-memory copy, may be read (state_tentative.go);
+//  3. makes the attempt the cell's owner, which discards the draft (uncommitted value) of an earlier attempt;
 //  4. loads the value from the ledger, if its version is not known;
-//  5. adds that version to the attempt's record.
+//  5. adds that version to the attempt's record, which has its read and write sets.
 //
 // Change keeps the draft in the cell, and adds its encoding to the record. The record goes back to the coordinator, and the
-// ledger validates it. So the transaction must not get a value whose version is missing from the record. A notice may take the
-// lock from the attempt at any time, so Change checks again that the attempt has it.
+// ledger validates it. So the transaction must not get a value whose version is missing from the record. A coordinator's notice
+// may take the lock from the attempt at any time, so Change checks again that the attempt has it.
 
 // branchIn returns the turn and the transaction of ctx. If there is no transaction, it returns errIfNone. The error is
 // wire.ErrOutsideBlock if ctx is in a transaction but not in a turn of this activation, or if a transaction is open in the turn
@@ -64,7 +64,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, forUpdate bool)
 	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
-	if branch.Mode&link.ModeCut != 0 {
+	if branch.Mode&link.ModeCut != 0 { // a snapshot read
 		return a.readSnapshot(ctx, t, branch, field, forUpdate)
 	}
 
@@ -86,7 +86,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, forUpdate bool)
 	}
 
 	if a.host.faults.loadTwice.On() && c.owner == branch.Holder.Attempt && !c.dirty {
-		c.versions.Unknown()
+		c.versions.Unknown() // forgets the version, so that the value is loaded again
 	}
 
 	if err := c.awaitReadable(ctx, sched, &a.host.planQueues, branch, forUpdate); err != nil {
@@ -101,10 +101,10 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, forUpdate bool)
 	}
 
 	version, known := c.versions.Current()
-	drafted := c.dirty
+	hasDraft := c.dirty
 	sched.unlock()
 
-	if !known && drafted { // loading it again would lose the draft
+	if !known && hasDraft { // loading it again would lose the draft
 		return a.doom(branch, field, errTwoVersions)
 	}
 
@@ -126,7 +126,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, forUpdate bool)
 	}
 
 	if !a.host.faults.forgetReads.On() {
-		a.reportOwn(t, branch)
+		a.reportIfInitiator(t, branch)
 	}
 
 	stopwatchOf(t).restart()
@@ -188,21 +188,21 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 		return a.doom(branch, d, err)
 	}
 
-	a.reportOwn(t, branch)
+	a.reportIfInitiator(t, branch)
 	stopwatchOf(t).restart()
 	return nil
 }
 
-// doom ends an attempt because of what has happened to a state of the grain.
+// doom keeps an attempt from committing, because of what has happened to a state of the grain.
 func (a *activation) doom(branch *link.Branch, field wire.Cell, reason error) error {
 	err := fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), reason)
 	branch.Doom(err)
 	return err
 }
 
-// reportOwn is report for the turn in which the transaction began. Other turns report when their calls return, but this turn
+// reportIfInitiator is report for the turn in which the transaction began. Other turns report when their calls return, but this turn
 // outlasts the transaction.
-func (a *activation) reportOwn(t *turn, branch *link.Branch) {
+func (a *activation) reportIfInitiator(t *turn, branch *link.Branch) {
 	if t.openBranch.Load() != branch {
 		return
 	}

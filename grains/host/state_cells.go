@@ -32,7 +32,7 @@ type cell struct {
 	owner    commit.Attempt // the last attempt that has touched the field
 	dirty    bool           // the field has a draft that owner has written
 	deletes  bool           // that draft is a wire.Deletion
-	inPlan   bool           // owner follows a plan
+	inPlan   bool           // owner follows a plan (plan.go)
 	planned  commit.Attempt // the last attempt that has followed a plan, and has written a version
 	reader   commit.Attempt // the last attempt that has released the lock early after it had only read this field
 	// The encodings of the current version and of the draft, if they are large enough for patches.
@@ -78,8 +78,8 @@ func (s *txnStates) any(match func(*cell) bool) bool {
 	return false
 }
 
-// drafted reports whether the attempt that has the lock has changed a state. The scheduler is locked.
-func (s *txnStates) drafted(sched *scheduler) bool {
+// hasDraft reports whether the attempt that has the lock has changed a state. The scheduler is locked.
+func (s *txnStates) hasDraft(sched *scheduler) bool {
 	holder, _ := sched.turnstile.Held()
 	return s.any(func(c *cell) bool { return c.dirty && c.owner == holder.Attempt })
 }
@@ -93,15 +93,15 @@ func (s *txnStates) applyNotice(sched *scheduler, n link.Notice, reads []commit.
 	sched.lock()
 	holder, held := sched.turnstile.Held()
 	for c := s.first; c != nil; c = c.next {
-		drafted := held && holder.Attempt == n.Attempt && c.owner == n.Attempt && c.dirty
+		hasDraft := held && holder.Attempt == n.Attempt && c.owner == n.Attempt && c.dirty
 		switch n.Kind {
 		case link.NoticeSubmitted:
-			if drafted {
+			if hasDraft {
 				c.install()
 			}
 		case link.NoticeCommitted:
-			if drafted { // the notice of submission was lost
-				c.versions.Unknown()
+			if hasDraft { // the notice of submission was lost
+				c.versions.Unknown() // the next transaction loads the state again
 			}
 
 			// The two flags of Finished are named committed and stale. The cell forgets its version if that version builds on an

@@ -16,7 +16,7 @@ import (
 //
 // The leaders of the ledgers keep the values of a snapshot for the transaction. For a state that is not in the snapshot, they
 // return its current value instead. Two such values of one grain may never have existed together, so the method must not see
-// both. commit.Firsts.Admit refuses the second value, which dooms the attempt.
+// both. commit.Firsts.Admit refuses the second value, which aborts the attempt.
 
 var (
 	errWritesSnapshot       = fmt.Errorf("the transaction changes a state after all, and requires its lock: %w", wire.ErrAborted)
@@ -36,13 +36,14 @@ type snapshotReads struct {
 	cache      map[commit.StateKey]commit.Loaded
 }
 
-// holderOf returns the commit.Holder that represents an attempt to turnstiles. holdsTurn is true if the attempt keeps another
-// turn while it waits. A snapshot read waits only for the turn, not for the lock. If it holds another turn it could be part of a
-// deadlock, so it wounds younger transactions (NeedsTurn). Otherwise it wounds no transaction (AwaitsTurn).
+// holderOf returns the commit.Holder that represents an attempt to the grains' lock state machines (commit.Turnstile). holdsTurn
+// is true if the attempt keeps another turn while it waits. A snapshot read waits only for the turn, not for the lock. If it holds
+// another turn it could be part of a deadlock, so it wounds (aborts) younger transactions (NeedsTurn). Otherwise it wounds no
+// transaction (AwaitsTurn).
 func holderOf(branch *link.Branch, holdsTurn bool) commit.Holder {
 	holder := branch.Holder
 	switch {
-	case branch.Mode&link.ModeCut == 0:
+	case branch.Mode&link.ModeCut == 0: // not a snapshot read
 	case holdsTurn:
 		holder.Need = commit.NeedsTurn
 	default:
@@ -82,7 +83,7 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, branch *link.Bra
 
 		p.cache(attempt, c.key, v)
 
-		// The load also shows the ledger's current version, and so whether the cell's copy is out of date.
+		// The load also shows the ledger's current version, and so whether the activation's copy (the cell) is out of date.
 		if idle && len(newest) > 0 && newest[0].Version != cachedVersion {
 			c.forgetOutdated(&a.scheduler, cachedVersion)
 		}
@@ -98,7 +99,7 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, branch *link.Bra
 	}
 
 	if !a.host.faults.forgetReads.On() {
-		a.reportOwn(t, branch)
+		a.reportIfInitiator(t, branch)
 	}
 
 	// The read is recorded, so the snapshot of the transaction's next attempt includes this state. The branch checks the value

@@ -14,10 +14,11 @@ import (
 // A version is tentative from the submission of its attempt until the outcome is known. Other attempts may read it, and fail if
 // it fails. This file decides when they wait for the outcome instead. Waiting only avoids aborts: safety does not depend on it.
 //
-// cell.versions keeps the chain of tentative versions, each built on the one before. Undecided(a) reports whether the version of
-// attempt a is in that chain. Unsettled reports whether the chain is not empty, and either a version has failed recently or the
-// state is being deleted. Trust clears that condition. cell.planned is the last planned attempt that has written a version.
-// cell.reader is the last attempt that has only read the cell, and has then released the lock early.
+// For each field of transactional state, cell.versions keeps the chain of tentative versions, each built on the one before.
+// Undecided(a) reports whether the version of attempt a is in that chain. Unsettled reports whether the chain is not empty, and
+// either a version has failed recently or the state is being deleted. Trust clears that condition. cell.planned is the last
+// planned attempt (plan.go) that has written a version. cell.reader is the last attempt that has only read the cell, and has then
+// released the lock early. Turnstile.Passed is true for it until it is known to be submitted or finished.
 
 var errYieldsToPlans = fmt.Errorf("the transaction gives way to transactions with a plan: %w", wire.ErrAborted)
 
@@ -68,7 +69,7 @@ func (c *cell) awaitReadable(ctx context.Context, sched *scheduler, queues *plan
 // an attempt that has yet to call its other grains. If an attempt outside the planned order read them and reached those grains
 // first, the two attempts would depend on each other.
 //
-// After a first wait it wounds the younger attempts that have released the lock early. If a second wait does not suffice, the
+// After a first wait it wounds (aborts) the younger attempts that have released the lock early. If a second wait does not suffice, the
 // caller aborts its own attempt, because the planned attempts may need the locks that it holds.
 func (c *cell) awaitPlannedOutcomes(ctx context.Context, sched *scheduler, branch *link.Branch) bool {
 	undecided := func() bool { return c.versions.Undecided(c.planned) }

@@ -21,7 +21,7 @@ func (a *activation) Streams() *wire.Streams {
 	a.host.Meter.pin(a)
 
 	return a.scheduler.openIterators(func() *wire.Streams {
-		streams := wire.NewStreams(a.host.ReaderPause, a.endUnread)
+		streams := wire.NewStreams(a.host.ReaderPause, a.expireIterators)
 		streams.Room = &a.host.streams // the silo's capacity for open iterators
 		return streams
 	})
@@ -78,15 +78,15 @@ func (h *Host) EndStreamsOf(principal string) {
 	}
 }
 
-// endUnread takes a turn to end the iterators whose readers have paused for too long. If it gets no turn, it is called again.
-func (a *activation) endUnread() {
+// expireIterators takes a turn to end the iterators whose readers have paused for too long. If it gets no turn, it is called again.
+func (a *activation) expireIterators() {
 	_, _ = a.run(a.host.lifeCtx, &request{method: hostMethod, name: "the end of an iterator", runner: iteratorExpiry{a}, internal: true})
 }
 
 // hostMethod is a placeholder for the method when the host itself takes a turn.
 var hostMethod = namedMethod("")
 
-// iteratorExpiry is the runner of endUnread.
+// iteratorExpiry is the runner of expireIterators.
 type iteratorExpiry struct{ a *activation }
 
 func (u iteratorExpiry) Run(ctx context.Context, _ any) error {
@@ -194,6 +194,6 @@ func (a *activation) Yielded(ctx context.Context) error {
 	}
 
 	err := &wire.CallError{To: a.id(), Method: t.method.Info().Name, Cause: wire.ErrYieldInBlock}
-	t.openBranch.Load().Doom(err)
+	t.openBranch.Load().Doom(err) // the transaction can no longer commit
 	return err
 }

@@ -244,11 +244,12 @@ func (t *timer) Run(ctx context.Context, _ any) error {
 	return t.Do(ctx)
 }
 
-// slowTick is the minimum duration of a tick after which its timer skips further ticks in a draining slot. Timers with shorter
-// ticks continue, because the calls that the grain still serves may depend on them.
+// slowTick is the minimum duration of a tick after which its timer skips further ticks in a slot that is about to move. Timers
+// with shorter ticks continue, because the calls that the grain still serves may depend on them.
 const slowTick = time.Second
 
-// wouldDelayMove reports whether the next tick is likely to be slow, and the grain's slot is about to move.
+// wouldDelayMove reports whether the next tick is likely to be slow, and the grain's slot is about to move. BeginBackground
+// returns an error for such a slot.
 func (t *timer) wouldDelayMove() bool {
 	return t.slow && !t.activation.isWorker() && t.activation.host.Standing().BeginBackground(t.activation.grant()) != nil
 }

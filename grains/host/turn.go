@@ -57,8 +57,8 @@ const (
 	yieldedEarly             // set by yieldEarly. Only this flag, rootTaken, inParallel, inTransaction and keepsTurn are ever cleared
 	txnBegan                 // the single transaction has begun
 	txnEnded                 // the single transaction has ended
-	exceedsTxn               // see checkSingleTxn
-	isWaiting                // its transaction has waited for serial execution or for its commit, and has kept the turn
+	exceedsTxn               // the method has done more than its single transaction; see checkSingleTxn
+	isWaiting                // its transaction has waited for conflicting transactions or for its commit, and has kept the turn
 	expedited                // it has been moved to the front of the queue; see scheduler.awaitReacquired
 	inParallel               // its method waits in grains.Parallel, outside of transactions; see parallel.go
 	inTransaction            // a transaction has begun in it, and has not returned; see scheduler.beginTransaction
@@ -66,12 +66,12 @@ const (
 	waitsConcurrently        // several goroutines have yielded it at the same time
 	sharesBranch             // it serves a local call in a transaction
 	isTimed                  // it has a stopwatch
-	hasChanged               // see wire.Changed
-	hasCommitted             // see wire.CommittedChanges
+	hasChanged               // it may have changed something; see wire.Changed
+	hasCommitted             // it may have committed changes; see wire.CommittedChanges
 	returnedNil              // its method has succeeded, whatever the interceptors return
 	replyDiffers             // the reply that the ledger stores differs from the result of the whole method
-	awaitedByWindDown        // its slot is draining, and waits for it; see winddown.go
-	keepsTurn                // its transaction is not wounded, and retries without yielding the turn; see keepTurnForReminders
+	awaitedByWindDown        // its slot is about to move, and waits for it; see winddown.go
+	keepsTurn                // older transactions do not abort its transaction, which retries without yielding the turn; see keepTurnForReminders
 	reclaimsTurn             // it was released temporarily, and reacquires the turn ahead of the queue; see turn.reclaim
 )
 
@@ -163,8 +163,9 @@ func (t *turn) finish() {
 	t.stopAttempt(errTurnOver)
 }
 
-// Below implements Opener. A child context of the turn would force the turn to create its own cancellable context, which costs a
-// map and a channel. So the attempt's context is a child of the caller's, and the turn cancels it directly (stopAttempt).
+// Below implements Opener: it derives the context of an attempt. A child context of the turn would force the turn to create its
+// own cancellable context, which costs a map and a channel. So the attempt's context is a child of the caller's, and the turn
+// cancels it directly (stopAttempt).
 func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	if own, _ := ctx.(*turn); own != t || t.ownContext.Load() != nil {
 		return context.WithCancelCause(ctx)
@@ -307,12 +308,12 @@ func (t *turn) link(branch *link.Branch) link.Link {
 }
 
 // Open implements Opener. From now on the turn counts as held by the attempt, so an older transaction that waits for it wounds
-// the attempt. Open registers the attempt first, because attemptTable.wound ignores unknown attempts.
+// (aborts) the attempt. Open registers the attempt first, because attemptTable.wound ignores unknown attempts.
 func (t *turn) Open(b *link.Branch) {
 	t.openBranch.Store(b)
 	a := t.activation
 	if t.fenceError() != nil { // the turn was fenced while the transaction began
-		b.Doom(t.fenceError())
+		b.Doom(t.fenceError()) // the attempt can no longer commit
 	}
 
 	late := mutations.Compiled && a.host.faults.beforeWoundable != nil

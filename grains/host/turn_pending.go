@@ -8,8 +8,8 @@ import (
 )
 
 // A transaction commits all the work that was begun in it, or none. So each call and operation counts as pending in its
-// link.Branch, which is closed when the atomic block returns, or when a call from another node has been served. Work that is still
-// running then rolls the transaction back, and later work is refused.
+// link.Branch (the attempt's handle), which is closed when the atomic block returns, or when a call from another node has been
+// served. Work that is still running then rolls the transaction back, and later work is refused.
 //
 // A local call shares its caller's branch, so its goroutines could continue for longer than those of a remote call. With location
 // transparency, the turn of a local call therefore counts its own work too.
@@ -70,7 +70,8 @@ func (t *turn) countsOwnWork() bool {
 // isTransparent reports whether local calls of a kind behave like remote ones.
 func isTransparent(kind *wire.GrainKind) bool { return kind.Of != nil && kind.Of.Transparent }
 
-// closeWork runs when the method of a call in a transaction has returned, before the record of its grain is reported.
+// closeWork runs when the method of a call in a transaction has returned, before the attempt's record (its read and write sets)
+// for the grain is reported.
 func (t *turn) closeWork(r *request) {
 	t.flags.set(isOver)
 	unfinished := t.holdCount.Load() > 0 // A write of a goroutine would be missing from the record.
@@ -83,7 +84,7 @@ func (t *turn) closeWork(r *request) {
 		unfinished = unfinished || running && r.branch.Mode&link.ModeReadOnly == 0
 	}
 
-	if unfinished {
+	if unfinished { // Doom keeps the attempt from committing
 		r.branch.Doom(&wire.CallError{To: t.activation.id(), Method: r.name, Cause: link.ErrUnfinished, PassedOn: true})
 	}
 }

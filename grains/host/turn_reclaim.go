@@ -9,9 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A method that is listed in wire.KindOptions.OneTransaction yields its turn like a pipelined method
-// (turn_single_transaction.go), but only temporarily. This file has the two differences: the method takes the turn back before
-// its transaction returns, and it releases the turn only if no other turn would have to wait for that.
+// A method that is listed in wire.KindOptions.OneTransaction consists of a single transaction. It yields its turn like a method
+// with //grain:pipelined (turn_single_transaction.go), but only temporarily. This file has the two differences: the method takes
+// the turn back before its transaction returns, and it releases the turn only if no other turn would have to wait for that.
 
 // mayReleaseTurn reports whether the method of a call may release its turn temporarily, provided that the other conditions of
 // runsSingleTxn hold.
@@ -22,7 +22,7 @@ func mayReleaseTurn(kind *wire.GrainKind, r *request) bool {
 	if r.callerTurn != nil || len(r.chain) > 0 || r.callerGrant.Kind != "" { // A grain's call has no chain unless it uses its turn's context.
 		return false
 	}
-	if r.internal || r.traits.Stream || wire.IsAboutReminders(r.method) || !tuning.Get().LendTurn {
+	if r.internal || r.traits.Stream || wire.IsAboutReminders(r.method) || !tuning.Get().LendTurn { // LendTurn enables this optimization
 		return false
 	}
 
@@ -50,6 +50,7 @@ func (t *turn) runTransaction(ctx context.Context, c wire.Closure) error {
 // reclaim reacquires a turn that was released temporarily. The method needs it only to return, so it waits for the running turn,
 // but not for the queue.
 func (t *turn) reclaim() {
+	// mutations.TakeBack is a fault that tests inject.
 	if !t.flags.has(isSingleTxn) || !t.flags.has(yieldedEarly) || t.isPipelined() || mutations.Is(mutations.TakeBack) {
 		return
 	}

@@ -13,8 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file connects the transactions of a turn to the external call that has led to it, so that txn.Retry and txn.Outcome can
-// find them by that call's id. It also maintains the two guarantees on which retries rely:
+// This file connects the transactions of a turn to their root, so that txn.Retry and txn.Outcome can find them by its id. The root
+// is the external call (one that no grain has made) that has led to the turn. The file also maintains the two guarantees on which
+// retries rely:
 //
 //   - ErrAborted means that the whole call has changed nothing. A turn collects its effects, and those of the calls that it
 //     makes.
@@ -81,7 +82,7 @@ func (t *turn) Root() Root {
 		r.After = t.priorAttempts
 	}
 	r.Own = true
-	r.NoReply = !t.activation.host.replies.keeps(t.activation.id(), t.activation.kind, t.method)
+	r.NoReply = !t.activation.host.replies.storesReplies(t.activation.id(), t.activation.kind, t.method)
 	if t.unansweredIDs > 0 {
 		r.Answered = t.root.Seq - uint64(t.unansweredIDs)
 	}
@@ -192,7 +193,7 @@ func (t *turn) reportEffects(r *request, err error) error {
 		t.callerTurn.RecordEffects(r.effects)
 	}
 
-	// Background work runs again after any error, and the framework's own grains interpret their replies themselves.
+	// Background work runs again after any error, and the framework's own grains (Sealed) interpret their replies themselves.
 	a := t.activation
 	if r.branch != nil || r.method == nil || r.background != nil || r.internal || a.kind.Sealed {
 		return err
@@ -242,8 +243,8 @@ type replyStorage struct {
 	stopped sync.Map // by methodKey
 }
 
-// keeps reports whether a method's replies are stored for retries.
-func (k *replyStorage) keeps(grain wire.ID, kind *wire.GrainKind, method wire.Handler) bool {
+// storesReplies reports whether a method's replies are stored for retries.
+func (k *replyStorage) storesReplies(grain wire.ID, kind *wire.GrainKind, method wire.Handler) bool {
 	number := method.Info().Number
 	if !kind.KeepsReplies(number) {
 		return false

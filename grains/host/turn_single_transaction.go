@@ -11,8 +11,8 @@ import (
 )
 
 // A single-transaction method consists of one transaction and nothing else. If its grain has only transactional state, other
-// calls may run while that transaction waits for serial execution, or for its commit. So its turn is yielded early. That changes
-// nothing about what is locked or validated.
+// calls may run while that transaction waits for serial execution, that is, for the transactions that it would conflict with, or
+// for its commit. So its turn is yielded early. That changes nothing about what is locked or validated.
 //
 // grainc finds these methods, but a silo cannot tell whether a method's body has changed since grainc saw it. So by default a
 // method releases its turn only temporarily, and takes it back before its transaction returns (turn_reclaim.go). With
@@ -20,9 +20,8 @@ import (
 // needs it again.
 //
 // activation.perform sets the flag isSingleTxn on the turns of both kinds of method. The coordinator calls Queue before an
-// attempt that has to wait for serial execution, that is, for the transactions that it would conflict with. It calls Submitted
-// before it waits for the commit. Queue takes the turn back, because the attempt needs it. Any other method keeps its turn during
-// both waits, and gets the flag isWaiting.
+// attempt that has to wait for serial execution. It calls Submitted before it waits for the commit. Queue takes the turn back,
+// because the attempt needs it. Any other method keeps its turn during both waits, and gets the flag isWaiting.
 
 // runsSingleTxn reports whether only a single transaction runs in the turn of a call, and locks guard all of the grain's data.
 // Interceptors and background work rule that out, because they continue after the method has returned. So does a one-way call:
@@ -35,7 +34,7 @@ func (a *activation) runsSingleTxn(impl any, r *request) bool {
 
 	number := r.method.Info().Number
 	isEligible := a.kind.IsPipelined(number) || mayReleaseTurn(a.kind, r)
-	if !isEligible || !onlyStates(impl) {
+	if !isEligible || !hasOnlyTxnState(impl) {
 		return false
 	}
 

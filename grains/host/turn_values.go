@@ -19,7 +19,7 @@ func (t *turn) Value(key any) any {
 }
 
 // value answers the keys that belong to the turn, hides the keys that must not reach the method from its caller, and asks parent
-// for the rest. With location transparency, the rest is limited to what a call from another silo would have.
+// for the rest. For a kind with location transparency, the rest is limited to what a call from another silo would have.
 func (t *turn) value(key any, parent context.Context) any {
 	switch key.(type) {
 	case turnKey, wire.EffectsKey:
@@ -34,7 +34,7 @@ func (t *turn) value(key any, parent context.Context) any {
 			return nil
 		}
 		return t.activation.id()
-	case wire.WaiterKey, wire.TellerKey:
+	case wire.WaiterKey, wire.TellerKey: // the wire.Waiter and the wire.ObserverHost
 		return t.activation
 	case wire.StreamKey, wire.ConsistencyKey, wire.RetryKey, wire.InterceptionKey:
 		return nil
@@ -48,7 +48,7 @@ func (t *turn) value(key any, parent context.Context) any {
 	case wire.OriginKey:
 		return t.callValues(parent)
 	case wire.ValuesKey:
-		return t.callValues(parent).Onward()
+		return t.callValues(parent).Onward() // the values for the calls that the method makes
 	case wire.InterceptedKey:
 		if len(t.activation.host.Incoming) == 0 {
 			return nil

@@ -8,9 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file drains the long-running work of slots (view.WindDown), which is the step before a slot is sealed. The silo waits for
-// the long-running work in a slot that is about to move, while the slot's grains still serve calls. Long-running work consists of
-// background work, the calls that it makes, timer ticks, and iterators.
+// This file drains the long-running work of slots (view.WindDown), which is the step before a slot is sealed against new turns
+// (seal.go). The silo waits for the long-running work in a slot that is about to move, while the slot's grains still serve calls.
+// Long-running work consists of background work (reminder ticks, durable calls and events), the calls that it makes, timer ticks,
+// and iterators.
 //
 // The silo waits only for the turns that are in progress at the beginning. They must not be followed by other turns that take as
 // long. So background work is refused in the slot, a timer skips its ticks if the last tick was slow, and a grain whose iterator
@@ -20,8 +21,8 @@ import (
 // move: a wait in grains.Receive ends, and so does an iterator at its next element. The returned function lists the slots in
 // which some of that work is still in progress. It is not safe for concurrent use.
 //
-// The lease state in which these rows are draining must have been published before: background work that begins after that is
-// refused, and work that began before is seen here.
+// The lease state (view.Standing) in which these rows are draining must have been published before: background work that begins
+// after that is refused, and work that began before is seen here.
 func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 	index := h.Standing().Table().IndexRows(rows)
 
@@ -39,7 +40,7 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 		busySlots := map[view.Place]bool{}
 		addQueued(busySlots)
 		for a, place := range working {
-			if len(a.scheduler.turnsWhere((*turn).keepsSlotOpen)) == 0 {
+			if len(a.scheduler.turnsWhere((*turn).delaysSeal)) == 0 {
 				delete(working, a)
 				continue
 			}
@@ -78,7 +79,7 @@ func (sched *scheduler) markLongWork() bool {
 	sched.unlock()
 
 	if streams != nil {
-		streams.Leave()
+		streams.Leave() // ends the iterators that are waiting, or that no call is waiting for
 	}
 
 	return found
@@ -96,8 +97,8 @@ func (t *turn) isBackgroundOrTimer() bool {
 // isIterator reports whether a turn runs the method of an iterator.
 func (t *turn) isIterator() bool { return t.method != nil && t.method.Info().Traits.Stream }
 
-// keepsSlotOpen reports whether the seal still waits for a turn. The scheduler is locked.
-func (t *turn) keepsSlotOpen() bool {
+// delaysSeal reports whether the seal still waits for a turn. The scheduler is locked.
+func (t *turn) delaysSeal() bool {
 	return t.flags.has(awaitedByWindDown) && !(t.isIterator() && t.state&yieldedForCall != 0)
 }
 

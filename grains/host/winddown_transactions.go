@@ -8,10 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file has the last step of draining a slot before its seal (winddown.go). A sealed slot serves no calls until all its turns
-// have ended. So transactions that have begun in sealed slots, and need each other's slots, would wait until they are fenced.
-// That is likely when all slots of a busy kind move at once. Grains that have only transactional state therefore finish their own
-// transactions before the seal, while they still serve the calls of other transactions.
+// This file has the last step of draining a slot (winddown.go). A slot is sealed just before it moves, and then serves no calls
+// until all its turns have ended. So transactions that have begun in sealed slots, and need each other's slots, would wait until
+// they are fenced. That is likely when all slots of a busy kind move at once. Grains that have only transactional state therefore
+// finish their own transactions before the seal, while they still serve the calls of other transactions.
 
 // closingSlots has the slots whose grains are finishing their own transactions before the seal, with their fencing tokens. The
 // zero value has none.
@@ -58,7 +58,7 @@ func (c *closingSlots) has(row view.Row) bool {
 
 // refusal returns an error if a call that has the turn must not run. Ordered calls have been accepted already, so they run.
 func (c *closingSlots) refusal(a *activation, r *request) error {
-	if c.count.Load() == 0 || r.branch != nil || r.internal || r.queue != nil || !keepsOnlyStates(a) {
+	if c.count.Load() == 0 || r.branch != nil || r.internal || r.queue != nil || !movesWithOnlyTxnState(a) {
 		return nil
 	}
 
@@ -68,7 +68,7 @@ func (c *closingSlots) refusal(a *activation, r *request) error {
 		return nil
 	}
 
-	return leaseState.BeginBackground(a.grant())
+	return leaseState.BeginBackground(a.grant()) // a *view.Refusal while the slot is draining or sealed
 }
 
 // FinishTransactions makes the grains in the given slots refuse calls outside of transactions, if they have only transactional
@@ -81,7 +81,7 @@ func (h *Host) FinishTransactions(rows []view.Row) (busy func() map[view.Place]b
 	working := map[*activation]view.Place{}
 	for _, a := range h.table.all() {
 		i, ok := index.Find(a.id().Kind(), int(a.slot))
-		if ok && keepsOnlyStates(a) {
+		if ok && movesWithOnlyTxnState(a) {
 			working[a] = rows[i].Place
 		}
 	}
@@ -106,7 +106,7 @@ func mayOwnTransaction(t *turn) bool {
 	return t.branch == nil && !t.isIterator() && !t.flags.has(awaitedByWindDown)
 }
 
-// keepsOnlyStates reports whether the grain has only transactional state, and leaves with its slot.
-func keepsOnlyStates(a *activation) bool {
-	return !a.isWorker() && a.kind.Impl != nil && onlyStatesType(reflect.PointerTo(a.kind.Impl))
+// movesWithOnlyTxnState reports whether the grain has only transactional state, and leaves with its slot.
+func movesWithOnlyTxnState(a *activation) bool {
+	return !a.isWorker() && a.kind.Impl != nil && typeHasOnlyTxnState(reflect.PointerTo(a.kind.Impl))
 }

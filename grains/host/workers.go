@@ -11,9 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A stateless worker (wire.KindOptions.Workers) has no slot. Each silo runs it for its own callers, without a grant or
-// a lease, and has several activations for each key. A call gets a free activation, or waits for the first that becomes
-// free.
+// A stateless worker (wire.KindOptions.Workers) has no slot. Each silo runs it for its own callers, without a fencing token or a
+// lease, and has several activations for each key. A call gets a free activation, or waits for the first that becomes free.
 
 // workerPool has the activations of one worker on this silo. The lock of its shard guards it.
 type workerPool struct {
@@ -196,8 +195,8 @@ func (h *Host) assignWorker(s *shard, pool *workerPool, id wire.ID, kind *wire.G
 	return a
 }
 
-// releaseWorkerAfter is releaseWorker after a call that has ended with err. If the call has given up on a startup, the activation stays
-// busy until that has ended, so that other calls do not wait behind it.
+// releaseWorkerAfter is releaseWorker after a call that has ended with err. If the call has stopped waiting for the activation to
+// start (startup.go), the activation stays busy until the startup has ended, so that other calls do not wait behind it.
 func (h *Host) releaseWorkerAfter(a *activation, err error) {
 	var started <-chan struct{}
 	if err != nil {

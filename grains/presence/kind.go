@@ -22,7 +22,7 @@ type showRequest struct {
 	Value  []byte `pb:"3,copy"`
 }
 
-// Carried implements wire.Carrier.
+// Carried implements wire.Carrier. It returns the application's value in the request, and its codec, so that rules can see the value.
 func (s showRequest) Carried(k wire.Kind) (encoded []byte, codec any) { return s.Value, k.Presence() }
 
 // watchRequest is the argument of Watch.
@@ -95,6 +95,7 @@ func kindOf[V any](name string, codec wire.Codec[V]) wire.Kind {
 		return codec.Append([]byte{}, v), nil
 	}}
 
+	// Sealed marks the kind as one of the framework's own.
 	k := wire.NewKind(name, wire.KindOptions{Sealed: true, IdleAfter: 2 * valueLifetime}, shared.newRoom, &show, &hide, &watch)
 	return wire.NewPresenceKind(name, k.Grain(), codec)
 }

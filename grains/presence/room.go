@@ -28,7 +28,8 @@ const (
 	maxValue    = 2 << 10 // in bytes, so that a full room fits in one message
 	maxEntries  = 256
 	maxWatchers = 1024
-	// fairShare is how many entries, or watchers, the sessions of one principal may have in a room that is half full.
+	// fairShare is how many entries, or watchers, the sessions of one principal (its connections through Silo.Edges or Silo.API)
+	// may have in a room that is half full.
 	fairShare = 4
 	// maxEntriesPerPrincipal limits the number of entries that one principal's sessions have in all rooms of a kind on a silo.
 	maxEntriesPerPrincipal = 4096

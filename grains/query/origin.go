@@ -123,11 +123,11 @@ func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, em
 
 		wire.AwaitNext(ctx, func(leaving <-chan struct{}) (left bool) {
 			select {
-			case <-r.Woken():
+			case <-r.Woken(): // the copy may have changed
 				err = ctx.Err()
 			case <-ctx.Done():
 				err = ctx.Err()
-			case <-leaving:
+			case <-leaving: // the calling grain is leaving its silo
 				err = wire.ErrStreamLost
 				left = true
 			}

@@ -132,9 +132,9 @@ func InBlockOf[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
 	}, who)
 }
 
-// Commit is [InBlock] for a client at the silos' port, which commits its transactions itself. Such a client writes the grain's
-// state and the durable calls that the grain stores. So it can store a state that no method would produce, and durable calls to
-// any grain under any origin. Allow it only to your own programs.
+// Commit is [InBlock] for a client that connects to the port on which silos talk to each other. Such a client commits its
+// transactions itself, and writes the grain's state and the durable calls that the grain stores. So it can store a state that no
+// method would produce, and durable calls to any grain under any origin. Allow it only to your own programs.
 func Commit[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Rule {
 	return keyedRule[K, any]("Commit", kindOf(get), fixedActions(actionLock, actionCommit), who)
 }
@@ -173,7 +173,7 @@ func Signal[T, V any](saga txn.SagaOf[T], signal txn.SignalOf[V], who Who[string
 	}
 
 	return payloadRule("Signal", kind, fixedActions("Signal"), func(ctx context.Context, r Request[string]) (bool, error) {
-		if !wire.AskedOf(ctx).Early && !signal.IsAsked(ctx) {
+		if !wire.AskedOf(ctx).Early && !signal.IsAsked(ctx) { // the request is decoded, and is about another signal
 			return false, nil
 		}
 		return who(ctx, r)

@@ -99,16 +99,16 @@ type action string
 const (
 	// These begin with a space, so that no method has such a name.
 	actionRead   action = " read"
-	actionList   action = " list"
-	actionRange  action = " range"
-	actionFollow action = " follow"
-	actionGroup  action = " group"
+	actionList   action = " list"   // list the keys of a family
+	actionRange  action = " range"  // hold a range of those keys
+	actionFollow action = " follow" // read a whole view
+	actionGroup  action = " group"  // read the rows of one key of a view
 	actionWrite  action = " write"
 	actionAdd    action = " add"
 	actionRemove action = " remove"
 	actionUpdate action = " update"
-	actionCommit action = " commit"
-	actionLock   action = " lock"
+	actionCommit action = " commit" // write a grain's state in a transaction that the client commits
+	actionLock   action = " lock"   // call a grain in the client's own transaction
 
 	actionAdmin  action = " admin"
 	actionOthers action = " others"

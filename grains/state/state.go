@@ -13,9 +13,9 @@ import (
 // Provider stores the values of grains' fields. Its methods are called from many goroutines, but for each grain from only one of
 // them.
 type Provider interface {
-	// Load returns the records of a grain's fields, in the order of fields, and fences earlier owners: from then on, a Save of
-	// one of these fields by an owner with a smaller token fails, even if it began before the Load. If the provider knows of an
-	// owner with a greater token, Load fails with ErrFenced. An owner first loads all fields that its build knows. The versions
+	// Load returns the records of a grain's fields, in the order of fields, and fences earlier owners: from then on, a Save of one
+	// of these fields by an [Owner] with a smaller fencing token fails, even if it began before the Load. If the provider knows of
+	// an owner with a greater token, Load fails with ErrFenced. An owner first loads all fields that its build knows. The versions
 	// may differ from those that Save has returned.
 	//
 	// An earlier Save of these fields that returned an error must not take effect after the Load, whatever its token. Its request

@@ -50,7 +50,7 @@ func withoutCase(r rune) rune {
 	return unicode.ToLower(r)
 }
 
-// lowerFirst maps a character for the third level. It swaps the cases, because capitals have the lower code points.
+// lowerFirst maps a character for the third level. It swaps the cases, because uppercase letters have the lower code points.
 func lowerFirst(r rune) rune {
 	if lower := unicode.ToLower(r); lower != r {
 		return lower

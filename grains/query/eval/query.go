@@ -111,7 +111,7 @@ func CompileHosted(k *transcode.Kind, hosted wire.Kind, grouped bool, json []byt
 }
 
 // setRows finds the type of the rows: the elements of a view or a set, the values under one key of a view, or the entries of
-// a map. A map's key breaks ties only if JSON shows all of it, because a sort key leaves hidden fields out.
+// a map. A map's key breaks ties only if JSON shows all of it, because a sort key leaves out the fields with the tag json:"-".
 func (q *Query) setRows(k *transcode.Kind, grouped bool) error {
 	switch t := k.Value; {
 	case k.Is == wire.IsView && !grouped:

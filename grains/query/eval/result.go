@@ -207,9 +207,9 @@ func (p Page) Equal(other Page) bool {
 	return p.Total == other.Total && p.Next == other.Next && slices.Equal(p.Rows, other.Rows)
 }
 
-// Page returns the page that the query asks for. Several rows may have the cursor's key, if they differ only in hidden
-// fields. So Page begins at the first of them, and skips as many as the cursor has counted. A page ends at the query's size
-// or at maxPageBytes, but has at least one row.
+// Page returns the page that the query asks for. Several rows may have the cursor's key, if they differ only in fields that JSON
+// leaves out. So Page begins at the first of them, and skips as many as the cursor has counted. A page ends at the query's size or
+// at maxPageBytes, but has at least one row.
 func (r *Result) Page() Page {
 	page := Page{Total: r.before + r.matches.len + r.after}
 	after := r.query.after

@@ -13,7 +13,7 @@ import (
 // []Row with the weights +1 and -1.
 type rows struct {
 	feed    Feed
-	lattice string
+	lattice string // the name of the CRDT type
 	// mergePath is the path of the whole row if rows with equal sort keys count as one, and otherwise nil.
 	mergePath *path
 
@@ -53,13 +53,13 @@ func (q *Query) Copy(k *wire.VariableKind, id wire.ID, asJSON bool) copies.Reque
 // decodingBytes is about how many bytes of memory a byte of a state takes while it becomes rows.
 const decodingBytes = 3
 
-// Weigh implements copies.Form.
+// Weigh implements copies.Form. It estimates the memory that decoding a state takes, and refuses a state that is too large.
 func (r *rows) Weigh(size int, state []byte) (int, error) {
 	live, removed := copies.Count(r.lattice, state)
 	return decodingBytes*size + copies.EntryBytes*(live+removed), CheckSource(int64(live), int64(size))
 }
 
-// Join implements copies.Form.
+// Join implements copies.Form. It merges a delta, or replaces the state.
 func (r *rows) Join(delta []byte, replace bool) error {
 	change, err := r.feed.merge(delta, replace)
 	if err != nil {
@@ -139,7 +139,7 @@ func (r *rows) recordChange(row string, weight int64) {
 	}
 }
 
-// Flush implements copies.Form.
+// Flush implements copies.Form. It returns the changes since its last call, and their size.
 func (r *rows) Flush() (_ any, bytes int) {
 	change := r.change
 	r.change = nil

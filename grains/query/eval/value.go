@@ -56,7 +56,7 @@ func lastField(message []byte, number uint32) (bits uint64, content []byte) {
 
 // standalone returns a value that is encoded as a message of its own, as a row is. doc.go describes the encodings.
 func standalone(t *transcode.Type, message []byte) value {
-	message, _ = t.Present(message)
+	message, _ = t.Present(message) // removes the version wrapper that migrations use
 	if t.Class == transcode.Struct || t.Class == transcode.Entry || t.Class == transcode.Reference {
 		return value{typ: t, bytes: message}
 	}

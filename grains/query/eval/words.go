@@ -11,9 +11,9 @@ import (
 
 // This file normalizes texts and searches in the same way, so that a space comes before each
 // word. A word of a search then begins a word of a text if the text contains it. To fold a character is to replace it by the
-// characters that a search compares, such as its lower case. doc.go has the rules.
+// characters that a search compares, such as its lowercase form. doc.go has the rules.
 
-// foldLines has a line for each character that lower case alone does not fold: the character, and its replacement.
+// foldLines has a line for each character that lowercasing alone does not fold: the character, and its replacement.
 //
 //go:embed folds.txt
 var foldLines string

@@ -181,7 +181,7 @@ func (s *Store) close() error { return errors.Join(dbOf(s).Close(), s.files.Clos
 // the disk has failed or an operation has been waiting for limit or longer (*disk.Stalled). Saves fail from then on. A provider
 // of your own that wraps a Store must have this method too, or the silo keeps running after its disk has failed.
 func (s *Store) CheckDisk(elapsed, limit time.Duration) (dir string, err error) {
-	if longest := s.disk.Pass(elapsed); longest.For >= limit {
+	if longest := s.disk.Pass(elapsed); longest.For >= limit { // Pass returns the operation that has waited longest
 		s.files.Fail(&longest)
 		s.stall(&longest)
 	}

@@ -113,7 +113,7 @@ func (b *bucket) Load(ctx context.Context, owner state.Owner, fields []state.Fie
 // Save implements state.Provider.
 func (b *bucket) Save(ctx context.Context, owner state.Owner, f state.Field, r state.Record) (version string, err error) {
 	err = b.withProvider(ctx, func(p *provider) (err error) {
-		// Only a first save creates a new key.
+		// Only the save of a field that has no value yet creates a new key.
 		if r.Version == "" {
 			err = p.checkNameLength(ctx, owner.Grain, b.MaxControlLine)
 		}

@@ -31,9 +31,9 @@ type provider struct {
 // markerTTLCache holds the bucket's LimitMarkerTTL. It holds nil until the bucket has been queried.
 type markerTTLCache = atomic.Pointer[time.Duration]
 
-// record is what is stored under a key: the token of the owner, and the value if there is one. A load writes the owner's token
-// into each record. That changes its revision, so the save of an earlier owner fails. It also proves that the record is current:
-// a read alone may come from a lagging replica.
+// record is what is stored under a key: the fencing token of the owner (the activation that loads and saves), and the value if
+// there is one. A load writes the owner's token into each record. That changes its revision, so the save of an earlier owner
+// fails. It also proves that the record is current: a read alone may come from a lagging replica.
 type record struct {
 	token uint64
 	value []byte // nil for none
@@ -108,7 +108,7 @@ func (p provider) get(q *requests, key string) (r record, revision uint64, err e
 // name the same revision, at most one takes effect.
 func (p provider) put(q *requests, key string, r record, revision uint64) (next uint64, ok bool, err error) {
 	err = q.send(func(ctx context.Context) (err error) {
-		if revision == 0 { // an administrator may have deleted the key, which leaves a marker with a revision
+		if revision == 0 { // an administrator may have deleted the key, which leaves a tombstone with a revision
 			next, err = p.kv.Create(ctx, key, r.encode())
 		} else {
 			next, err = p.kv.Update(ctx, key, r.encode(), revision)
@@ -148,7 +148,7 @@ func (p provider) load(ctx context.Context, owner state.Owner, fields []state.Fi
 				return nil, fencedError(r, owner)
 			}
 
-			// Release 0.2 relies on empty records, so none may be purged in this slot from now on.
+			// Release 0.2 relies on empty records (those without a value), so none may be purged in this slot from now on.
 			if r.legacy {
 				if err := p.disablePurges(*q, owner); err != nil {
 					return nil, err
@@ -186,9 +186,9 @@ const maxStaleReads = 20
 
 var errOverwritten = errors.New("natskv: a save got no answer, and somebody else has changed the record since")
 
-// save implements state.Provider.Save. It writes at the revision in r.Version. For a first save, and after a rejected write, it
-// reads the record to find out what to do: the owner may be fenced, its own write may have succeeded without a reply, or another
-// writer may have changed the record.
+// save implements state.Provider.Save. It writes at the revision in r.Version. For a first save, whose field has no value yet, and
+// after a rejected write, it reads the record to find out what to do: the owner may be fenced, its own write may have succeeded
+// without a reply, or another writer may have changed the record.
 func (p provider) save(ctx context.Context, owner state.Owner, f state.Field, r state.Record) (string, error) {
 	recordKey := fieldKey(owner, f)
 	expected := uint64(0)
@@ -229,19 +229,22 @@ func (p provider) save(ctx context.Context, owner state.Owner, f state.Field, r 
 				return "", fencedError(current, owner)
 			case q.inDoubt && revision > expected && bytes.Equal(current.encode(), record{token: owner.Token, value: r.Value}.encode()):
 				return finish(revision) // only the reply was lost
-				// This is a first save, and the field still has no value: find or create the empty record that the save replaces.
+
+			// This is a first save, and the field still has no value: find or create the empty record that the save replaces.
 			case r.Version == "" && current.value == nil:
 				expected, ok, err = p.reserve(*q, owner, recordKey, revision)
 				if err != nil {
 					return "", err
 				}
-				// The save may have taken effect before the other write. ErrChanged would be wrong, because it promises that nothing
-				// was changed.
+
+			// The save may have taken effect before the other write. ErrChanged would be wrong, because it promises that nothing
+			// was changed.
 			case q.inDoubt && revision > expected:
 				return "", errOverwritten
 			case q.inDoubt: // the replica is lagging, or the first request is still in flight
-				// Another writer has changed the record, or the expected revision never reappears. If no case applies, the read was
-				// stale.
+
+			// Another writer has changed the record, or the expected revision never reappears. If no case applies, the read was
+			// stale.
 			case r.Version == "" || revision > expected || attempt > maxStaleReads:
 				return "", state.ErrChanged
 			}

@@ -15,11 +15,11 @@ import (
 )
 
 // This file fences fields that have no record. In a bucket whose markers (the tombstones of purged keys) expire, a record without
-// a value is purged, so that no key of the grain remains. Its fencing token is first copied to the record of the grain's slot. A
-// first save then takes three steps: it creates an empty record, checks the slot's token, and replaces the empty record by a
-// compare-and-swap on its revision. So either a later owner has changed that revision, or the save finds that owner's token in
-// the slot. No write with a value is conditional on a missing key, because a key can become missing again while such a write is
-// in flight.
+// a value is purged, so that no key of the grain remains. Its fencing token is first copied to the record of the grain's slot. The
+// first save of a value then takes three steps: it creates an empty record, checks the slot's token, and replaces the empty record
+// by a compare-and-swap on its revision. So either a later owner (activation) of the grain has changed that revision, or the save
+// finds that owner's token in the slot. No write with a value is conditional on a missing key, because a key can become missing
+// again while such a write is in flight.
 //
 // Release 0.2 does not check slots, and a suspended 0.2 process may wake at any time. It saves only grains that it has loaded as
 // their owner, but that includes new segments of their journals. So a slot keeps all its records once a load has found a record

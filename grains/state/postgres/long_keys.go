@@ -50,7 +50,7 @@ func (p provider) locate(ctx context.Context, kind, key []byte, field int64) (_,
 		return longKind, hash, err
 	}
 
-	// Only the server knows whether the key fits after compression. So try to insert an empty row, and use the hash if that
+	// Only the server knows whether the key fits after compression. So try to insert a row without a value, and use the hash if that
 	// fails.
 	if err == nil && !plain {
 		err = p.transact(ctx, func(b *pgx.Batch) { b.Queue(reserveSQL, kind, key, field, nil) })

@@ -18,9 +18,9 @@ import (
 )
 
 // This file sets up the table, and implements Load, Save and List. Each field of a grain is one row, with a value, a version and
-// its owner's fencing token. Load raises that token, and Save updates the row only if the token and the version still match. Each
-// sends its statements as one batch, in one transaction. If a Save changes no row, a second batch finds out why. The statements
-// for fields without a row are in slots.go.
+// the fencing token of its owner, the activation that loads and saves it. Load raises that token, and Save updates the row only if
+// the token and the version still match. Each sends its statements as one batch, in one transaction. If a Save changes no row, a
+// second batch finds out why. The statements for fields without a row are in slots.go.
 
 // Schema creates the table and the sequence. [New] runs it if its role may create tables. Otherwise run it as a role that may,
 // and then grant these privileges, here to the role shop:
@@ -45,9 +45,9 @@ CREATE TABLE IF NOT EXISTS martinelli_state (
 const (
 	// mayCreateSQL reports whether the role may create tables. The privilege is NULL if no schema of the search path exists.
 	mayCreateSQL = `SELECT has_schema_privilege(current_schema(), 'CREATE') IS TRUE`
-	// hiddenTableSQL finds a table martinelli_state in a later schema of the search path, which a new table would hide, and
+	// shadowedTableSQL finds a table martinelli_state in a later schema of the search path, which a new table would shadow, and
 	// reports whether another role has granted its use.
-	hiddenTableSQL = `
+	shadowedTableSQL = `
 SELECT nspname::text, current_schema()::text, NOT pg_has_role(relowner, 'USAGE') AND has_table_privilege(c.oid, 'INSERT')
 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass('martinelli_state') AND nspname <> current_schema()`
 	// mayUseSQL returns whether the role may use the table and the sequence (NULL if either is missing), the role's name, and
@@ -61,8 +61,8 @@ FROM to_regclass('martinelli_state') t, to_regclass('martinelli_version') s`
 	upsertTokenSQL = `
 INSERT INTO martinelli_state AS s (kind, key, field, token) VALUES ($1, $2, $3, $4::numeric)
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
-	// readSQL returns whether the row belongs to a later owner than the caller (one with a greater token), the epoch of its
-	// token, its version and its value.
+	// readSQL returns whether the row belongs to a later owner than the caller (one with a greater token), the epoch of its token
+	// (see provider.epoch), its version and its value.
 	readSQL = `
 SELECT floor(token) > $4::numeric, (token % 1 * 1e18)::bigint, version, value FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3`
 	// saveSQL writes the value $6 if the row still has the version $5 and no greater token. Otherwise it returns no row.
@@ -125,7 +125,7 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 func create(ctx context.Context, tx pgx.Tx) error {
 	var found, granted bool
 	var laterSchema, firstSchema string
-	switch err := scan(&found, &laterSchema, &firstSchema, &granted)(tx.QueryRow(ctx, hiddenTableSQL, unprepared)); {
+	switch err := scan(&found, &laterSchema, &firstSchema, &granted)(tx.QueryRow(ctx, shadowedTableSQL, unprepared)); {
 	case err != nil:
 		return err
 	case granted:
@@ -245,7 +245,8 @@ func (p provider) rowRefOf(ctx context.Context, owner state.Owner, f state.Field
 
 // Load implements state.Provider. It fences earlier owners, and then reads, in one transaction. Without owner.Forget, each field
 // gets a row with the owner's token (upsertTokenSQL). With Forget, the slot's row gets the token, existing rows are raised to it,
-// and empty rows are removed. markLegacySQL and insertLegacySQL exempt the grains that release 0.2 has written: see slots.go.
+// and rows without a value are removed. markLegacySQL and insertLegacySQL exempt the grains that release 0.2 has written: see
+// slots.go.
 func (p provider) Load(ctx context.Context, owner state.Owner, fields []state.Field) (_ []state.Record, err error) {
 	if len(fields) == 0 {
 		return nil, nil
@@ -357,7 +358,8 @@ func (p provider) Save(ctx context.Context, owner state.Owner, f state.Field, r 
 		return "", err
 	case row.fenced || slotRow.fenced:
 		return "", state.ErrFenced
-		// Only the epoch prevented the save: the row or its slot has the same token with a later epoch. Save again in that epoch.
+
+	// Only the epoch prevented the save: the row or its slot has the same token with a later epoch. Save again in that epoch.
 	case row.version == expected && newest > epoch:
 		p.raiseEpoch(newest)
 		return p.Save(ctx, owner, f, r)

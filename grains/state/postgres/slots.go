@@ -12,9 +12,9 @@ import (
 )
 
 // This file fences fields that have no row, so that a cleared field leaves nothing in the table. One row per slot and kind stores
-// the fencing token instead. An owner raises that token before it relies on a missing row. A first save holds a shared lock on
-// the slot's row until it commits. So either the new owner finds the value, or the save finds the new token. Each transaction
-// locks the slot's row first.
+// the fencing token instead. An owner (an activation of a grain) raises that token before it relies on a missing row. A first
+// save, whose field has no value yet, holds a shared lock on the slot's row until it commits. So either the new owner finds the
+// value, or the save finds the new token. Each transaction locks the slot's row first.
 //
 // Release 0.2 does not check slots, and a suspended 0.2 process may wake at any time. It saves only grains that it has loaded as
 // their owner, but that includes new segments of their journals. So a grain for which 0.2 has written a row is marked as legacy,
@@ -35,8 +35,8 @@ UPDATE martinelli_state SET token = $4::numeric WHERE kind = $1 AND key = $2 AND
 	// holdsSlotSQL is the condition that the slot has no later owner than the caller (none with a greater token). It takes a
 	// shared lock on the slot's row, which $5 and $6 identify.
 	holdsSlotSQL = `EXISTS (SELECT FROM martinelli_state WHERE kind = $5 AND key = $6 AND field = 0 AND token <= $4::numeric FOR SHARE)`
-	// saveFirstSQL stores the value $7 if the slot has no later owner, and the field has no row, or an empty row that does not
-	// belong to a later owner.
+	// saveFirstSQL stores the value $7 if the slot has no later owner, and the field has no row, or an empty row (one without a
+	// value) that does not belong to a later owner.
 	saveFirstSQL = `
 INSERT INTO martinelli_state AS s (kind, key, field, token, value, version)
 SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric, $7::bytea, CASE WHEN $7::bytea IS NULL THEN 0 ELSE nextval('martinelli_version') END
