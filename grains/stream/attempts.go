@@ -116,8 +116,8 @@ func (t *attemptCounter) save() {
 	}
 }
 
-// withLedger calls do, which uses the ledger, and only logs an error. Its context outlasts the activation, which a failure may
-// have ended.
+// withLedger calls do, which uses the ledger, and only logs an error. Its context derives from that of the silo (Life), and so
+// outlasts the activation, which a failure may have ended.
 func (t *attemptCounter) withLedger(do func(context.Context) error) {
 	if t.silo == nil {
 		return

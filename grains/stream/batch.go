@@ -14,7 +14,8 @@ const (
 	// initialBatchLen is how many additional events a new queue sends with its first event. After that it sends about twice as
 	// many as the grain last handled, up to maxBatchLen.
 	initialBatchLen, maxBatchLen = 16, 64
-	// batchBytes is less than queueBytes, so a queue that is evicted from the window keeps the events that are in flight.
+	// batchBytes is less than queueBytes, so a queue that is evicted from the window (tracker.go) keeps the events that are in
+	// flight.
 	batchBytes = queueBytes / 2
 )
 
@@ -27,7 +28,7 @@ func (f *partitionDelivery) attempt(grainID wire.ID, q *keyQueue, e wire.Event) 
 	// A call that waits for its grain to move must stop waiting when this partition moves: the grain's move may be waiting for
 	// this partition.
 	engine := wire.InBackground(wire.Of(f.Caller), wire.Background{Timeout: f.limits.Timeout, Series: batch}, func() error {
-		if !f.holds() {
+		if !f.ownsPartition() {
 			return errTakenOver
 		}
 		return nil
@@ -82,6 +83,8 @@ func (f *partitionDelivery) batchOf(q *keyQueue) (_ *wire.Series, last uint64) {
 	// After a failure, events are sent one by one, so that each attempt is counted against the right event.
 	alone := len(loaded) == 1 || q.attempts > 0 || q.warning != nil || loaded[0].Position <= q.unbatchedUpTo
 	f.mu.Unlock()
+
+	// A SeriesTime of 0, the time that a grain may spend on one batch, disables batching.
 	if alone || f.maxAttempts() == 1 || tuning.Get().SeriesTime == 0 {
 		return nil, 0
 	}

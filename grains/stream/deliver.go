@@ -76,8 +76,8 @@ func deliveryMethod(handlers []Handler) *wire.Method[deliveryRequest, bool] {
 	}
 }
 
-// fetchData reads the data of one event. If the first element after position-1 is a marker or a later event, the event no longer
-// exists.
+// fetchData reads the data of one event. If the first element after position-1 is a marker (see doc.go) or a later event, the
+// event no longer exists.
 func fetchData(ctx context.Context, log wire.EventLog, topic wire.ID, position uint64) ([]byte, error) {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
@@ -205,10 +205,10 @@ func (d *deliverer) assign(readCtx context.Context, running *sync.WaitGroup) {
 	for _, r := range d.receivers {
 		for n := 1; n <= wire.EventParts; n++ {
 			p := partition{r, n}
-			token, held := d.Holds(d.partitionID(p))
+			fencingToken, held := d.Holds(d.partitionID(p))
 			d.mu.Lock()
 			w, active := d.activePartitions[p]
-			if active && (!held || w.token != token) {
+			if active && (!held || w.fencingToken != fencingToken) {
 				w.cancel()
 				delete(d.activePartitions, p)
 				active = false
@@ -216,7 +216,7 @@ func (d *deliverer) assign(readCtx context.Context, running *sync.WaitGroup) {
 
 			if held && !active {
 				ctx, cancel := context.WithCancel(readCtx)
-				f := &partitionDelivery{deliverer: d, partition: p, token: token}
+				f := &partitionDelivery{deliverer: d, partition: p, fencingToken: fencingToken}
 				d.activePartitions[p] = runningPartition{f, cancel}
 				release := d.events.(partitionPinner).PinPart(d.partitionID(p), cancel, func() bool { return f.inFlight.Load() > 0 })
 				running.Go(func() {

@@ -58,7 +58,8 @@ func (r *receiver) mayWarn() bool {
 	return now-last >= int64(warnInterval) && r.lastWarned.CompareAndSwap(last, now)
 }
 
-// reportExpiry reports to administrators that events of a partition or a grain have expired unread.
+// reportExpiry reports to administrators that events of a partition or a grain have expired unread. marker is the element by
+// which the log has reported that (see doc.go).
 func (f *partitionDelivery) reportExpiry(subject string, marker wire.Event) {
 	upTo := marker.Position
 	if marker.OrDeleted {

@@ -29,6 +29,8 @@ func kindOf[E any](name string, codec wire.Codec[E], declErr error) wire.Kind {
 	if declErr == nil {
 		declErr = checkName(name)
 	}
+
+	// Sealed keeps clients from calling the durable method directly, and from using the grain's reminders.
 	publisher := wire.NewKind(name, wire.KindOptions{Sealed: true},
 		func(*wire.Grain) *publisher { return new(publisher) }, &publishMethod, &publishLaterMethod, &readMethod)
 	return wire.NewEventKind(publisher, wire.EventKind{Codec: codec, Memory: NewMemory, Renamed: renameEvent, Problem: declErr})
@@ -153,7 +155,7 @@ var publishLaterMethod = wire.Method[event, struct{}]{
 	},
 }
 
-// readMethod yields the events and markers of one key to a client.
+// readMethod yields the events and markers (see doc.go) of one key to a client.
 var readMethod = wire.StreamMethod[wire.EventQuery, wire.Event]{
 	Number: 3, Name: "Events", Traits: wire.Traits{Stream: true, ReadOnly: true}, Args: queryCodec, Element: storedCodec,
 	Do: func(ctx context.Context, impl any, q wire.EventQuery) iter.Seq2[wire.Event, error] {

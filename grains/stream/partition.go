@@ -34,11 +34,11 @@ const (
 type partitionDelivery struct {
 	*deliverer
 	partition
-	token      uint64
-	calls      sync.WaitGroup // the goroutines of deliverKey
-	inFlight   atomic.Int32   // how many of them are in a call
-	spaceFreed chan struct{}  // capacity one: wakes the reader when the window may have space
-	refills    chan struct{}  // a semaphore with capacity maxRefills
+	fencingToken uint64
+	calls        sync.WaitGroup // the goroutines of deliverKey
+	inFlight     atomic.Int32   // how many of them are in a call
+	spaceFreed   chan struct{}  // capacity one: wakes the reader when the tracker's window may have space
+	refills      chan struct{}  // a semaphore with capacity maxRefills
 
 	// The current failures, for examine: reading the partition, reading a key again, using the ledger, and too many keys
 	// evicted from the window (tracker.go).
@@ -150,6 +150,7 @@ func (f *partitionDelivery) read(ctx context.Context) error {
 			return err
 		}
 
+		// An element with a Mark is a marker, and not an event (see doc.go).
 		if e.Mark == 0 {
 			if !f.enqueue(ctx, e, timer) {
 				break
@@ -244,8 +245,8 @@ func (f *partitionDelivery) deliverKey(ctx context.Context, q *keyQueue) {
 	}
 }
 
-// refill reads the next events of a queue that has spilled, up to queueBytes, from the log. more reports whether the queue has
-// events left.
+// refill reads the next events of a queue that has spilled (left some of its events in the log), up to queueBytes. more reports
+// whether the queue has events left.
 func (f *partitionDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ error) {
 	select {
 	case f.refills <- struct{}{}:
@@ -264,6 +265,7 @@ func (f *partitionDelivery) refill(ctx context.Context, q *keyQueue) (more bool,
 		return more, nil
 	}
 
+	// faults.Pause and faults.Probe are hooks for fault injection and coverage in the simulator.
 	faults.Pause("streams/queue-refilled")
 	var events []wire.Event
 	size := 0
@@ -528,10 +530,10 @@ func (f *partitionDelivery) flush(ctx context.Context, records []ledgerRecord, u
 	}
 }
 
-// holds reports whether this silo still holds the partition, and the partition is not about to move.
-func (f *partitionDelivery) holds() bool {
-	token, held := f.Holds(f.partitionID(f.partition))
-	return held && token == f.token
+// ownsPartition reports whether this silo still holds the partition, and the partition is not about to move.
+func (f *partitionDelivery) ownsPartition() bool {
+	fencingToken, held := f.Holds(f.partitionID(f.partition))
+	return held && fencingToken == f.fencingToken
 }
 
 var errTakenOver = errors.New("another silo delivers the partition")
@@ -550,7 +552,7 @@ func (f *partitionDelivery) write(n *ledgerRecord, value []byte) (err error) {
 				return err
 			}
 
-			if !f.holds() && !bytes.Equal(current, n.value) {
+			if !f.ownsPartition() && !bytes.Equal(current, n.value) {
 				faults.Probe("streams/progress-meets-successor")
 				return errTakenOver
 			}

@@ -50,7 +50,7 @@ func (r Retention) Fits(bytes int) error {
 // ErrExpired means that events have expired before a reader got them. See [Topic.Events] and [Topic.OnExpired].
 var ErrExpired = errors.New("events have expired unread. Go on after the position that came with this error")
 
-// orDeletedText is added to the error or log message for a marker that has OrDeleted set.
+// orDeletedText is added to the error or log message for a marker (see doc.go) that has OrDeleted set.
 const orDeletedText = "or they were removed by a deletion that was too large to be recorded"
 
 // OnExpired returns the topic for a reader that must not miss an event unnoticed. [Topic.Events] and [Subscribe] call f when

@@ -116,6 +116,8 @@ func (t Topic[E]) PublishOnce(ctx context.Context, id string, e E) error {
 	}
 
 	encoded := event{ID: id, Data: codec.Append(nil, e)}
+
+	// Inside a transaction, store a durable call that publishes the event after the commit.
 	if wire.BlockOf(ctx) != nil {
 		return wire.Post(ctx, t.ref, &publishLaterMethod, encoded)
 	}
@@ -128,6 +130,7 @@ func (t Topic[E]) PublishOnce(ctx context.Context, id string, e E) error {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 
+	// Record that the current turn, if any, has a side effect outside of transactions.
 	wire.RecordChange(ctx)
 	if log := wire.EventsOf(t.engine); log != nil {
 		_, err = appendTo(ctx, log, t.ref.GrainID(), encoded)
@@ -210,6 +213,8 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 		var resolvedNow Position // the position that Now has resolved to, until the first event
 		fromNow := after == Now
 		fail := func(position Position, err error) { yield(Event[E]{At: position}, fmt.Errorf("stream %s: %w", t, err)) }
+
+		// An element with a Mark is a marker, and not an event (see doc.go).
 		for e, err := range t.read(ctx, after) {
 			position := Position(e.Position)
 			var value E

@@ -168,7 +168,7 @@ func (s *subscriber[E]) run(after Position) {
 	}
 }
 
-// handle handles one event or marker. It returns false if the subscription has ended before that was done.
+// handle handles one event or marker (see doc.go). It returns false if the subscription has ended before that was done.
 func (s *subscriber[E]) handle(e wire.Event) bool {
 	position := Position(e.Position)
 	switch {
@@ -253,6 +253,8 @@ func (s *subscriber[E]) giveUp(e wire.Event, attempts int, cause error) bool {
 
 	deadLetter := redelivery.Letter(s.grain)
 	name := s.ref.GrainID().Kind()
+
+	// Life returns a context that ends when the silo closes.
 	firstCtx, cancel := context.WithTimeout(s.silo.Life(), ledgerTimeout) // the first attempt outlasts the activation, which the failure may have ended
 	defer cancel()
 
@@ -306,6 +308,7 @@ func (s *subscriber[E]) runInTurn(f func(context.Context) error) (countsAsAttemp
 			done <- err
 		}()
 
+		// WithCause makes the variables that f uses reflect the transaction that published the event, if any.
 		ctx, cancel := context.WithCancelCause(wire.WithCause(turn, 0))
 		defer cancel(nil)
 		defer time.AfterFunc(wire.DefaultTimeout, func() { cancel(errTimedOut) }).Stop()

@@ -12,8 +12,8 @@ import (
 
 // Admission is the check of a write against a replica's state before the write takes effect; see [crdt.Admission]. It keeps one
 // writer from making the writes of others fail or vanish. Package host calls Admit with the variable locked, and then calls Skip
-// before it mints dots. AdmitBlock checks the operations of a client's transaction against each other. admitSet and admitMap are
-// the checks that set_engine.go and map_engine.go plug in.
+// before it mints (allocates) dots. AdmitBlock checks the operations of a client's transaction against each other. admitSet and
+// admitMap are the checks that set_engine.go and map_engine.go plug in.
 //
 // The caller specifies in the crdt.Admission whether the writer is untrusted (Stranger), and whether a device has prepared and
 // pushed the write (Handed). A check returns its results in the same struct. Refused holds the reason if the write is refused,
@@ -75,8 +75,8 @@ func (r *typedOperations[L, D, O]) admitEncoded(state L, op []byte, a *crdt.Admi
 	return scratch.Copy(r.ops.Append(scratch.Bytes(), decodedOp)), nil
 }
 
-// minter decodes the minter in an actor's own record. For a type with closeGaps that record is a storedOwnRecord, and otherwise it is
-// just the minter.
+// minter decodes the minter in an actor's own record, the private state that a writer keeps (see doc.go). For a type with
+// closeGaps that record is a storedOwnRecord, and otherwise it is just the minter.
 func (t *typedLattice[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 	if t.closeGaps == nil {
 		return decodeMinter(actor, own)
@@ -134,8 +134,9 @@ var errRemovesUnmintedDots = errors.New("a change removes what its transaction h
 // Until the commit, a transaction's dots are provisional. Each operation has a numeric id, which is a multiple of
 // crdt.BlockDots, and its dots are the counters of crdt.BlockActor that follow that number. A first pass collects the provisional
 // dots that each operation has observed, which Admit reports in Admission.Block. If there are any, a second pass applies the
-// operations in order, as a trial run, to find the last dot of each. The ledger translates provisional dots only in drafts, and
-// only if they belong to an earlier operation. So other dots, and the dots in a crdt.SetOp, are harmless and pass the check.
+// operations in order, as a trial run, to find the last dot of each. The ledger translates provisional dots only in drafts
+// (draft_lattice.go), and only if they belong to an earlier operation. So other dots, and the dots in a crdt.SetOp, are harmless
+// and pass the check.
 func (t *typedLattice[L, O]) AdmitBlock(ops [][]byte) (err error) {
 	defer func() {
 		if recover() != nil {
@@ -218,7 +219,7 @@ func admitSet(op crdt.SetOp[string], s observingSet, elemType *elementType, mint
 	removes, mask := splitMask(op.Remove)
 	named := slices.Compact(slices.Sorted(slices.Values(slices.Concat(op.Add, removes))))
 
-	// dropNamed deletes from affected all elements that match one of the names in a build with the given mask.
+	// dropNamed deletes from affected all elements that match one of the names in a build with the given field mask (mask.go).
 	dropNamed := func(mask string, names ...string) {
 		a.Work += comparisonWork(affected)
 		found := map[string]bool{}
@@ -257,6 +258,8 @@ func admitMap(op mapOp, m *encodedMap, keyCodec wire.Codec[encoding], a *crdt.Ad
 		if k, err := keyCodec.Decode([]byte(encoded)); err == nil {
 			storedTimestamp, _ = m.Timestamp(k)
 		}
+
+		// Writes checks a last-writer-wins write against the timestamp that it replaces.
 		a.Writes(timestamp, storedTimestamp)
 		return storedTimestamp
 	}

@@ -205,6 +205,7 @@ func presentElements(ctx context.Context, h base, elements map[string]encoding) 
 		encodings[i] = elements[b]
 	}
 
+	// The filter selects the changes that make the process run again. novelty is the part of a delta that was new to the replica.
 	ctx = wire.WithConcern(ctx, func(novelty wire.Object) bool {
 		set, ok := novelty.(interface{ state() *crdt.Set[encoding] })
 		return !ok || slices.ContainsFunc(encodings, set.state().Contains)

@@ -17,7 +17,7 @@ import (
 
 // The functions Elements, Entries, Assigned and Amount tell a Config.Authorize hook or a rule what a write does. The silo puts
 // the encoded operation into the hook's context as a wire.Asked, and these functions decode it. The writer is untrusted, and an
-// operation can remove more elements than it names: through the dots that it has observed, or through the mask of another build
+// operation can remove more elements than it names: through the dots that it has observed, or through the field mask of another build
 // (mask.go). So these functions also read the variable, and report what the operation would really do.
 //
 // The wire.Asked is the authorization request. It holds the variable and the operation (Op). Place.Peek reads the variable
@@ -80,8 +80,9 @@ func Elements[E comparable](ctx context.Context) (added, removed []E, err error)
 	return nil, nil, unexpectedWriteError("Elements", "such a set", reflect.TypeOf((*E)(nil)).Elem())
 }
 
-// draftAs decodes the write as a D, if the variable's states are of the generic type crdt.<name>. It takes that name as a
-// string, because naming the type in code would compile it again in each package that has a rule.
+// draftAs decodes the write, which is a draft (draft_lattice.go), as a D, if the variable's states are of the generic type
+// crdt.<name>. It takes that name as a string, because naming the type in code would compile it again in each package that has a
+// rule.
 func draftAs[D any](request *wire.Asked, l wire.Lattice, name string) (draft D, ok bool, err error) {
 	decoder, ok := draftEngineAs(l, nil)
 	if !ok || !strings.HasPrefix(stateType(l), "*crdt."+name+"[") {

@@ -11,9 +11,9 @@ import (
 )
 
 // [Edited] tells a Config.Authorize hook or a rule what a write of a text or a list does, as authorize.go does for other types.
-// The write is a draft from an untrusted writer. It contains the items that it inserts, but refers to the items that it removes
-// or moves only by their ids. So inspectEdit looks those ids up in the variable, and fails if the rule could not see everything
-// that the write does.
+// The write is a draft (a delta without a replica id) from an untrusted writer. It contains the items that it inserts, but refers
+// to the items that it removes or moves only by their ids. So inspectEdit looks those ids up in the variable, and fails if the
+// rule could not see everything that the write does.
 
 // Edits describes what a write does to a list. For a text, E is string, and each slice has at most one string. Inserted is in
 // reading order, except that passages with older text between them may come in another order.

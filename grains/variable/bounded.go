@@ -61,7 +61,7 @@ type boundedLattice struct {
 // inner returns the wrapped lattice, whose type the methods of BoundedCounterHandle assert; see hostedLattice.
 func (l boundedLattice) inner() wire.Lattice { return l.draftLattice }
 
-// Spends implements wire.LendingLattice.
+// Spends implements wire.LendingLattice. It reports whether the operation subtracts from the counter.
 func (l boundedLattice) Spends(op []byte) bool {
 	draft, err := l.ops.Decode(op)
 	return err == nil && draft.Spent() > 0
@@ -79,8 +79,8 @@ func (boundedLattice) Gift(recipient crdt.Actor, n uint64) ([]byte, error) {
 	return draft.Append(nil), err
 }
 
-// boundedDraft returns op as a draft. It applies op to a scratch counter that has just enough rights, so that it needs no state.
-// The replica checks its actual rights when the draft takes effect.
+// boundedDraft returns op as a draft, a delta without a replica id. It applies op to a scratch counter that has just enough
+// rights, so that it needs no state. The replica checks its actual rights when the draft takes effect.
 func boundedDraft(op crdt.BoundedCounterOp) (*crdt.BoundedCounter, error) {
 	c := crdt.NewBoundedCounter()
 	c.Inc(1, op.Dec+op.Give) // any replica id will do: a draft may spend the whole value, whichever replica has the rights

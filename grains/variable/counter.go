@@ -81,8 +81,9 @@ func newCounterLattice() *counterLattice {
 	}
 }
 
-// effectWithRow adapts the Effect of a counter's operation to typedOperations.effect. The actor's own record is its row: the sums
-// of its additions and subtractions. A full row clips the amount. With source.exact that is an error instead.
+// effectWithRow adapts the Effect of a counter's operation to typedOperations.effect. own, the private state of the writing
+// replica (actor), is its row: the sums of its additions and subtractions. A full row clips the amount. With
+// source.failOnOverflow that is an error instead.
 func effectWithRow[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
 	return func(op O, actor crdt.Actor, own []byte, source origin) (delta L, _ []byte, err error) {
 		if source.dotMapping != nil {
@@ -101,7 +102,7 @@ func effectWithRow[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) fun
 		delta = effect(op, actor, &row)
 
 		// The row is full, so the amount may have been clipped. Applying the operation to an empty row reveals the whole amount.
-		if source.exact && max(row.P, row.N) == math.MaxUint64 {
+		if source.failOnOverflow && max(row.P, row.N) == math.MaxUint64 {
 			var amount crdt.CounterRow
 			effect(op, actor, &amount)
 			if row.P-before.P != amount.P || row.N-before.N != amount.N {

@@ -14,7 +14,7 @@ var (
 	_ wire.Copyable      = (*object[*crdt.Counter, crdt.CounterOp])(nil)
 )
 
-// EffectAs implements wire.NamingLattice.
+// EffectAs implements wire.NamingLattice. own and newOwn are the private state of the writer (actor), before and after the operation.
 func (t *typedLattice[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
 	return t.effectAs(actor, own, op, origin{dotMapping: n})
 }
@@ -58,7 +58,7 @@ func (t *typedLattice[L, O]) Sum(deltas [][]byte) ([]byte, error) {
 // Clone implements wire.Copyable.
 func (o *object[L, O]) Clone() wire.Copyable { return &object[L, O]{o.lattice, o.value.Clone()} }
 
-// Covers implements wire.Copyable.
+// Covers implements wire.Copyable. It reports whether the state already contains the delta.
 func (o *object[L, O]) Covers(delta []byte) bool {
 	d, err := o.lattice.states.Decode(delta)
 	return err == nil && d.LessOrEqual(o.value)

@@ -115,6 +115,7 @@ const maxStaleAttempts = 3
 //
 //go:noinline
 func withUntrackedRead(ctx context.Context) context.Context {
+	// The filter selects the changes that make the process run again, and accepts none.
 	return wire.WithConcern(ctx, func(wire.Object) bool { return false })
 }
 

@@ -12,7 +12,8 @@ import (
 // This is the replica's side of variables whose operations are drafts: deltas that a caller has created under a placeholder
 // identity (draft_engine.go). It serves [Of] and most types that have no operations of their own. crdt.Observe prepares a draft.
 // crdt.Effect applies it, by replacing the placeholders with the actor's id and dots. For a type that is not a crdt.Operation,
-// the draft already is the delta.
+// the draft already is the delta. The actor is the replica, ledger or device that applies the draft, and its minter allocates its
+// dots.
 
 // draftLattice is the lattice of a type whose operations are drafts, and so have the type of its states.
 type draftLattice[L crdt.Lattice[L]] = typedLattice[L, L]
@@ -37,16 +38,16 @@ func newDraftLattice[L crdt.Lattice[L]](codec wire.Codec[L]) *draftLattice[L] {
 				return before.minter, err
 			})()
 
-			// crdt.Effect closes the gaps in the actor's dots with each change, unless it is told to leave them. Devices leave
-			// them. Replicas close them later, from the state (closeGaps). A ledger with silos of release 0.1 passes no
-			// wire.Past, and must produce the same deltas as those silos do.
+			// crdt.Effect closes the gaps in the actor's dots (see doc.go) with each change, unless it is told to leave them.
+			// Devices leave them. Replicas close them later, from the state (closeGaps). A ledger with silos of release 0.1
+			// passes no wire.Past, and must produce the same deltas as those silos do.
 			if source.past == nil && source.dotMapping == nil || actor.OnDevice() {
 				record.minter.LeaveGaps()
 			}
 
-			// Without source.exact, overflows of counters are handled as in earlier releases, because a ledger's log must have
-			// the same result in all releases.
-			if !source.exact {
+			// Without source.failOnOverflow, overflows of counters are handled as in earlier releases, because a ledger's log
+			// must have the same result in all releases.
+			if !source.failOnOverflow {
 				record.minter.Replay()
 			}
 
@@ -60,7 +61,7 @@ func newDraftLattice[L crdt.Lattice[L]](codec wire.Codec[L]) *draftLattice[L] {
 				return delta, nil, err
 			}
 
-			if source.exact && record.minter.Clipped() {
+			if source.failOnOverflow && record.minter.Clipped() {
 				return delta, nil, errRowFull
 			}
 
@@ -159,8 +160,8 @@ func hasContent[L crdt.Lattice[L]](l L) bool {
 	return !l.IsEmpty()
 }
 
-// ownRecord is an actor's own record for a type with drafts: its minter, and the part of the state that it stores for itself,
-// such as its rows of counters (see crdt.Operation).
+// ownRecord is an actor's own record (its private state) for a type with drafts: its minter, and the part of the state that it
+// stores for itself, such as its rows of counters (see crdt.Operation).
 type ownRecord[L crdt.Lattice[L]] struct {
 	minter crdt.Minter
 	part   L

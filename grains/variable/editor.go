@@ -333,6 +333,7 @@ func (e *TextEditor) write(op []byte) error {
 		}
 
 		if err != nil && outcomeUnknown {
+			// WithoutFate strips the part of the text that states whether the write was executed.
 			return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrUnknown)
 		}
 

@@ -16,8 +16,8 @@ import (
 )
 
 // Go compiles generic code again in each package that instantiates it, or that can reach it through a field or a method. So the
-// engines of sets, maps and registers are compiled once, here, for encoded elements. A typed handle encodes and decodes at its
-// boundary, and knows its engine only by an interface that mentions no state type.
+// non-generic implementations (engines) of sets, maps and registers are compiled once, here, for encoded elements. A typed handle
+// encodes and decodes at its boundary, and knows its engine only by an interface that mentions no state type.
 
 // encoding is an element, a key or a value as this build encodes it. Values that this build cannot distinguish have the same
 // encoding. If the writer's build has produced different bytes, the state keeps those too: see [crdt.Codec].
@@ -56,6 +56,7 @@ type elementType struct {
 //go:noinline
 func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 	recode := func(dst, b []byte) ([]byte, error) {
+		// Pointers and Failed report to package meter the memory that the decoder allocates for pointers.
 		meter.Pointers[E](b)
 		e, err := codec.Decode(b)
 		if err != nil {
@@ -96,7 +97,8 @@ func newElementType(goType reflect.Type, recode func(dst, b []byte) ([]byte, err
 	// larger.
 	extraSize := max(0, int(goType.Size())-int(unsafe.Sizeof(encoding(""))))
 
-	// decodeAndCharge also charges package meter's trial run for that difference, and for the growth of the encoding.
+	// decodeAndCharge also reports that difference, and the growth of the encoding, to package meter, which estimates the memory
+	// that decoding untrusted bytes takes.
 	decodeAndCharge := func(b []byte) (encoding, error) {
 		e, err := decode(b)
 		meter.Take(b, extraSize+max(0, len(e)-len(b)), 1)

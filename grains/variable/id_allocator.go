@@ -50,8 +50,8 @@ func (h base) idAllocator(ctx context.Context) *crdt.Pen {
 	return idAllocatorOf(h.id, wire.WriterOf(ctx, h.engine))
 }
 
-// Draft is crdt.NewDraft for a draft that may change texts and lists. Send that draft through the same Place, with the same
-// context.
+// Draft is crdt.NewDraft for a draft (see [Handle]) that may change texts and lists. Send that draft through the same Place, with
+// the same context.
 func Draft(ctx context.Context, p Place, id wire.ID) *crdt.Minter {
 	return newBase(p, id).idAllocator(ctx).Draft()
 }

@@ -15,7 +15,7 @@ import (
 // CRDT of package crdt to wire.Lattice, and object adapts one state to wire.Object. Each type's constructor, such as
 // newSetLattice, fills in a typedLattice. A host calls object.Prepare so that an operation observes the state,
 // typedLattice.Effect to turn the operation into a delta, and object.Join to apply the delta. An object has no lock: its host
-// guards it.
+// guards it. doc.go defines actor, own record (own), minter, draft and a counter's row.
 
 // typedLattice implements wire.Lattice for states of type L, which operations of type O change.
 type typedLattice[L crdt.Lattice[L], O any] struct {
@@ -66,9 +66,9 @@ type typedLattice[L crdt.Lattice[L], O any] struct {
 // origin describes whether an operation comes from a transaction, from a device or from an ordinary caller. past and dotMapping
 // are nil for an operation that a replica applies directly.
 type origin struct {
-	past       wire.Past    // set for an operation of a transaction
-	dotMapping *crdt.Naming // set for an operation of a device
-	exact      bool         // an amount that a counter's row cannot hold is an error, and is not clipped
+	past           wire.Past    // set for an operation of a transaction
+	dotMapping     *crdt.Naming // set for an operation of a device
+	failOnOverflow bool         // an amount that a counter's row cannot hold is an error, and is not clipped
 }
 
 var (
@@ -103,12 +103,12 @@ func (t *typedLattice[L, O]) EffectAfter(actor crdt.Actor, own, op []byte, past 
 // errRowFull is a result that the ledger stores, so its text must not change.
 var errRowFull = fmt.Errorf("the counter has no room left for the amount: use a smaller amount, or another variable: %w", wire.ErrTooLarge)
 
-// EffectExactly implements wire.ExactLattice.
+// EffectExactly implements wire.ExactLattice. It fails if a counter would overflow, instead of clipping the amount.
 func (t *typedLattice[L, O]) EffectExactly(actor crdt.Actor, own, op []byte, past wire.Past, n *crdt.Naming) (delta, newOwn []byte, err error) {
 	if n != nil {
-		return t.effectAs(actor, own, op, origin{dotMapping: n, exact: true})
+		return t.effectAs(actor, own, op, origin{dotMapping: n, failOnOverflow: true})
 	}
-	return t.effect(actor, own, op, origin{past: past, exact: true})
+	return t.effect(actor, own, op, origin{past: past, failOnOverflow: true})
 }
 
 func (t *typedLattice[L, O]) effect(actor crdt.Actor, own, op []byte, source origin) (delta, newOwn []byte, err error) {
@@ -121,7 +121,7 @@ func (t *typedLattice[L, O]) effect(actor crdt.Actor, own, op []byte, source ori
 	return t.operations.applyEncoded(op, actor, own, source)
 }
 
-// TryOperation implements wire.TrialLattice.
+// TryOperation implements wire.TrialLattice. Like TryDelta, it only decodes, so that the caller can measure the memory use.
 func (t *typedLattice[L, O]) TryOperation(op []byte) { _, _ = t.ops.Decode(op) }
 
 // TryDelta implements wire.TrialLattice.
@@ -133,7 +133,7 @@ func (t *typedLattice[L, O]) NeedsChecksum() bool { return t.needsChecksum }
 // Fields implements wire.BuildLattice.
 func (t *typedLattice[L, O]) Fields() []string { return t.fields }
 
-// Changes implements wire.BuildLattice.
+// Changes implements wire.BuildLattice. It returns the fields that an operation changes.
 func (t *typedLattice[L, O]) Changes(op []byte) []string {
 	if t.changedFields == nil {
 		return nil
@@ -215,6 +215,7 @@ func (p trialPast) Before(uint64) ([]byte, bool)   { return nil, false }
 // effect.
 func (o origin) prepareMinter(m *crdt.Minter, decode func(own []byte) (crdt.Minter, error)) (done func()) {
 	if o.dotMapping != nil {
+		// Name makes the next effect take the ids of its dots from the mapping.
 		return m.Name(o.dotMapping)
 	}
 

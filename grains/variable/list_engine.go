@@ -10,9 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is the engine of List and MovableList. The lattice holds lists of encodings, so it is compiled once for all element
-// types (see encoding.go). The typed handles in list.go see the same state through crdt.ListAs. Operations are drafts, as
-// for texts: sequence.go has what both share, and explains the probe by which Append avoids reading the list.
+// This is the engine (the non-generic implementation) of List and MovableList. The lattice holds lists of encodings, so it is
+// compiled once for all element types (see encoding.go). The typed handles in list.go see the same state through crdt.ListAs.
+// Operations are drafts (deltas without a replica id), as for texts: sequence.go has what both share, and explains the probe by
+// which Append avoids reading the list.
 
 // newList returns the lattice of a list as a dataflow source. codec is the typed codec, and toTyped converts a state to one that
 // uses that codec.

@@ -61,7 +61,7 @@ type mapWrite struct {
 	timestamp  int64
 }
 
-// mapEngine is the engine of a Map.
+// mapEngine is the non-generic implementation of a Map: see encoding.go.
 type mapEngine interface {
 	collectionEngine
 	write(ctx context.Context, h base, all ...mapWrite) error

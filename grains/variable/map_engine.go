@@ -12,11 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is the engine of a Map: last-writer-wins registers under keys, both held as encodings (see encoding.go). It implements
-// both the replica's and the caller's side. The replica uses the operations and answers in newMapLattice. The typed handle
-// (map.go), hooks and moves call the methods of mapLattice. Operations carry the writer's bytes, so that they have the same
-// effect in every build. A removal may end with the writer's mask, and then applies to all keys that the writer cannot
-// distinguish from the named keys (mask.go).
+// This is the engine (the non-generic implementation) of a Map: last-writer-wins registers under keys, both held as encodings
+// (see encoding.go). It implements both the replica's and the caller's side. The replica uses the operations and answers in
+// newMapLattice. The typed handle (map.go), hooks and moves call the methods of mapLattice. Operations carry the writer's bytes,
+// so that they have the same effect in every build. A removal may end with the writer's field mask, and then applies to all keys that
+// the writer cannot distinguish from the named keys (mask.go).
 
 // mapLattice is the wire.Lattice of a Map, and implements mapEngine.
 type mapLattice struct {
@@ -89,7 +89,7 @@ func newMapLattice(codecs any, elemType, valueType *elementType, states wire.Cod
 
 				return prepareMap(part, op, now)
 			},
-			// A transaction's writes get timestamps above those that earlier transactions have given the same keys.
+			// A transaction's writes get timestamps above those that earlier transactions have given the same keys (ObserveLate).
 			rebase: rebaseWith(func(m *encodedMap, op mapOp) mapOp {
 				return m.Encoded(key, value, slices.Concat(keysOf(op))...).ObserveLate(op)
 			}, nil),

@@ -58,7 +58,7 @@ func (l *mapLattice) record(ctx context.Context, h base, key encoding, wanted se
 
 // records returns the result of findRecord for each key. It takes one read, unless the answer does not fit into a message.
 func (l *mapLattice) records(ctx context.Context, h base, keys []encoding, wanted selection) ([]readRecord, error) {
-	if !l.merges() {
+	if !l.mergesFields() {
 		return nil, fmt.Errorf("variable %s: %w", h.id, errNoUpdates)
 	}
 	if len(wanted.fields) > maxAskedFields {

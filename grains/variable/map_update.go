@@ -12,10 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is what MergeFields adds to the engine of a Map; crdt.NewMergingMap has the lattice. An update takes two steps. record
-// reads the id of the MapHandle.Set that has created the record (crdt.RecordID), and as much of the value as is needed
-// (map_record.go). update or patch then sends the fields with that id, so the replica that gets the write need not have the
-// record.
+// This is what MergeFields adds to the implementation of a Map (map_engine.go); crdt.NewMergingMap has the lattice. An update
+// takes two steps. record reads the id of the MapHandle.Set that has created the record (crdt.RecordID), and as much of the value
+// as is needed (map_record.go). update or patch then sends the fields with that id, so the replica that gets the write need not
+// have the record.
 
 // ErrNoRecord is the error of [MapHandle.Update] and [MapHandle.Patch] for a key that has no value.
 var ErrNoRecord = errors.New("the key has no record to update: create one with Set")
@@ -35,7 +35,7 @@ func newMergingMap(codecs any, keys, values *elementType, fieldNames map[uint32]
 	return asSource(mergingLattice{l}, flow.MergingMapElements(keys.codec, values.codec)).withValues(l.values)
 }
 
-func (l *mapLattice) merges() bool { return l.fieldNames != nil }
+func (l *mapLattice) mergesFields() bool { return l.fieldNames != nil }
 
 // RecordFields returns the sorted names of the fields that updates can write, for package rules. It is nil without MergeFields.
 func (l *mapLattice) RecordFields() []string { return slices.Sorted(maps.Values(l.fieldNames)) }
@@ -57,7 +57,7 @@ func (l *mapLattice) update(ctx context.Context, h base, r readRecord, changed e
 
 // patch writes the named fields of value to the record of a key, regardless of their current values.
 func (l *mapLattice) patch(ctx context.Context, h base, key, value encoding, names []string) error {
-	if !l.merges() {
+	if !l.mergesFields() {
 		return fmt.Errorf("variable %s: %w", h.id, errNoUpdates)
 	}
 

@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// During an upgrade, builds may know different fields of an element's struct. The engines of sets and maps use this file to find
-// the stored elements that match an element from a caller with another build.
+// During an upgrade, builds may know different fields of an element's struct. The implementations of sets and maps use this file
+// to find the stored elements that match an element from a caller with another build.
 //
 // A build shows elements as one if they differ only in fields that it lacks. Its Remove and Contains must apply to all of them,
 // even at a replica of another build. So these calls carry the caller's mask, which lists the fields that its build knows. The

@@ -132,7 +132,7 @@ func joinInto[L any](h base, dest wire.Object, delta []byte, join func(state, de
 	if err != nil {
 		return fmt.Errorf("variable %s: %w", h.id, err)
 	}
-	if crdt.Hides(d) { // the unreadable value would count as transferred, and never be written
+	if crdt.Hides(d) { // d has an undecodable value, which would count as transferred, and never be written
 		return fmt.Errorf("variable %s has a value that this build cannot read: finish the upgrade", h.id)
 	}
 
@@ -140,7 +140,7 @@ func joinInto[L any](h base, dest wire.Object, delta []byte, join func(state, de
 	return nil
 }
 
-// joinAndDiffEncoded implements MoveSource.joinAndDiff for a variable that holds encodings.
+// joinAndDiffEncoded implements MoveSource.joinAndDiff for a variable that stores its elements encoded (encoding.go).
 func joinAndDiffEncoded[E any](h base, l engine, elem wire.Codec[E], dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
 	return l.joinAndDiff(h, dest, delta, func(e encoding, weight int, timestamp int64) { report(decode(elem, e), e, weight, timestamp) })
 }

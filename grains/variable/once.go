@@ -98,6 +98,7 @@ func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
 	case refused && (!isRetry || strings.Contains(err.Error(), finalRefusalText)):
 		o.write.Silo = "" // no attempt with this id will take anything, so the next one gets a new id, and goes to any replica
 	case isRetry && (errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrDenied) || errors.Is(err, wire.ErrNoSuchKind)):
+		// WithoutFate strips the part of the text that states whether the write was executed.
 		cause := wire.WithoutFate(err.Error())
 		return fmt.Errorf("variable %s: %w: the change may have been made before, and was not repeated: %s", h.id, wire.ErrUnknown, cause)
 	}

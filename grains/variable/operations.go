@@ -7,8 +7,8 @@ import (
 
 // Hosts pass operations as bytes. typedOperations decodes one, calls the function that its CRDT has supplied for the step, and
 // encodes the result. Each type's constructor, such as newSetLattice, fills one in, and lattice.go calls it through the interface
-// operations. A write is first prepared or admitted against a state, and then applied on behalf of an actor, which yields its
-// delta.
+// operations. A write is first prepared or admitted (validated) against a state, and then applied on behalf of an actor (a
+// replica, the ledger or a device), which yields its delta.
 
 // operations prepares and applies encoded operations on states of type L.
 type operations[L any] interface {
@@ -31,7 +31,7 @@ type typedOperations[L any, D crdt.Lattice[D], O any] struct {
 	prepare func(state L, op O, now int64) O
 	// admit compares an operation with the state; see admission.go.
 	admit func(op O, state L, a *crdt.Admission)
-	// effect returns the delta of an operation. own is the actor's own record, which is nil at first.
+	// effect returns the delta of an operation. own is the actor's private state, such as its dot counter. It is nil at first.
 	effect func(op O, actor crdt.Actor, own []byte, source origin) (delta D, newOwn []byte, err error)
 	// observes reports whether an operation has a different meaning when it is prepared without the state. It is nil if no
 	// operation does.

@@ -241,7 +241,7 @@ func askContainsEach[L anySet[E], E any](ctx context.Context, h base, elements [
 		})
 }
 
-// finder is the part of the engine of a set or a map that looks up one element or key.
+// finder is the part of the implementation of a set or a map that looks up one element or key.
 type finder interface {
 	// find looks key up in a state on this node. It returns false for a state of another type.
 	find(state wire.Object, key encoding) (_ optional, ok bool)

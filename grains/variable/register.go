@@ -33,7 +33,7 @@ func RegisterKindBy[K comparable, V any](f Family[K, *RegisterHandle[V]], value 
 	return sourceKindBy(f, rowCodec(value), newRegister(value, elementTypeOf(value)))
 }
 
-// registerEngine is the engine of a Register.
+// registerEngine is the non-generic implementation of a Register: see encoding.go.
 type registerEngine interface {
 	engine
 	// set writes a value. timestamp is 0, or the negated timestamp of a write by dataflow.Move: see chooseTimestamp.

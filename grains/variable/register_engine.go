@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is the engine of a Register, whose value is held as an encoding (see encoding.go). The replica uses the operations in
-// newRegisterLattice: prepare gives a write its timestamp, and effect adds the actor's id. The typed handle (register.go),
-// hooks and moves call the methods of registerLattice.
+// This is the engine (the non-generic implementation) of a Register, whose value is held as an encoding (see encoding.go). The
+// replica uses the operations in newRegisterLattice: prepare gives a write its timestamp, and effect adds the id of the writing
+// replica (actor). The typed handle (register.go), hooks and moves call the methods of registerLattice.
 
 type encodedRegister = crdt.Register[encoding]
 
@@ -59,7 +59,7 @@ func newRegisterLattice(codec any, values *elementType) *registerLattice {
 			prepare: func(r *encodedRegister, op operation, now int64) operation {
 				return prepareRegister(timestampOnly(r), op, now)
 			},
-			// A transaction's write gets a timestamp above those of earlier transactions.
+			// A transaction's write gets a timestamp above those of earlier transactions (ObserveLate).
 			rebase: rebaseWith(func(r *encodedRegister, op operation) operation { return timestampOnly(r).ObserveLate(op) }, nil),
 		},
 	}}

@@ -8,8 +8,8 @@ import (
 )
 
 // The leader of the ledger gives all last-writer-wins writes of a transaction one timestamp, if the variables are shared between
-// regions (Global): see cluster/silo/internal/stamps. This file does that for the operations of registers and maps. Drafts need
-// no code here, because crdt.Stamps changes them.
+// regions (Global): see cluster/silo/internal/stamps. This file does that for the operations of registers and maps. Drafts
+// (draft_lattice.go) need no code here, because crdt.Stamps changes them.
 //
 // Restamp takes the prepared operations of one transaction on one variable, in their order, and replaces them in the slice.
 // Only the last write to each register or key gets the new timestamp. The earlier writes keep their timestamps, which must be

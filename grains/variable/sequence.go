@@ -26,8 +26,8 @@ type sequence[L, V, C any] interface {
 	Changes(other L) []C
 }
 
-// newSequence returns the lattice of a text or a list. Its ids come from id allocators (crdt.Pen) and not from the actor's
-// minter, so it has no gaps to close. Only a draft that deletes counts as depending on the state.
+// newSequence returns the lattice of a text or a list. Its ids come from id allocators (crdt.Pen) and not from a replica's
+// minter, so it has no gaps in its dots to close (crdt.CloseGaps). Only an operation that deletes counts as depending on the state.
 func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *draftLattice[L] {
 	l := newDraftLattice(codec)
 	l.hasSequences = true
@@ -64,6 +64,7 @@ func withValidatedReads(ctx context.Context) context.Context {
 // ErrNotExecuted.
 func editReadError(err error) error {
 	if errors.Is(err, wire.ErrUnknown) {
+		// WithoutFate strips the part of the text that states whether the request was executed.
 		return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 	return err

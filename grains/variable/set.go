@@ -128,7 +128,7 @@ func (h *RWSetHandle[E]) Contains(ctx context.Context, e E) (held bool, err erro
 	return setContains(ctx, h.base, "RWSet", e)
 }
 
-// setEngine is the engine of a Set or an RWSet.
+// setEngine is the non-generic implementation of a Set or an RWSet: see encoding.go.
 type setEngine interface {
 	collectionEngine
 	change(ctx context.Context, h base, add, remove []encoding) error
@@ -138,7 +138,7 @@ type setEngine interface {
 	describeWrite(ctx context.Context, request *wire.Asked) (added, removed []encoding, err error)
 }
 
-// addWinsEngine is the engine of a Set.
+// addWinsEngine adds the methods that only a Set has.
 type addWinsEngine interface {
 	setEngine
 	len(ctx context.Context, h base) (int, error)

@@ -12,11 +12,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// These are the engines of Set and RWSet, whose elements are stored as encodings (see encoding.go). Each implements both the
-// replica's and the caller's side. The replica uses the operations and answers that newSetLattice and newRWSetLattice put
-// together. The typed handles (set.go), hooks and moves call the methods. Preparing an operation records the dots of the elements
-// that it names; its effect removes those dots, and mints new ones. A removal may end with the writer's mask, and then applies to
-// all elements that the writer cannot distinguish from the named elements (mask.go).
+// These are the engines (the non-generic implementations) of Set and RWSet, whose elements are stored as encodings (see
+// encoding.go). Each implements both the replica's and the caller's side. The replica uses the operations and answers that
+// newSetLattice and newRWSetLattice put together. The typed handles (set.go), hooks and moves call the methods. Preparing an
+// operation records the dots of the elements that it names; its effect removes those dots, and allocates (mints) new ones. A
+// removal may end with the writer's field mask, and then applies to all elements that the writer cannot distinguish from the named
+// elements (mask.go).
 
 // setLattice is the wire.Lattice of an add-wins set, and implements addWinsEngine.
 type setLattice struct {
@@ -240,6 +241,8 @@ func newRWSetLattice(codec any, elemType *elementType) *rwSetLattice {
 				op.Remove = elemType.expandRemovals(mask, part.All(), removes)
 				return part.Prepare(op)
 			},
+			// ObserveLate makes a transaction's operation also observe the dots that earlier transactions have given its
+			// elements.
 			rebase: rebaseWith(func(s *crdt.RWSet[encoding], op operation) operation {
 				return s.Encoded(elem, slices.Concat(op.Add, op.Remove)...).ObserveLate(op)
 			}, nil),

@@ -92,7 +92,7 @@ func (o Option) kind(name string, k wire.VariableKind) wire.Kind {
 	if k.Global && k.Problem == nil {
 		k.Problem = checkGlobal(k.Lattice)
 	}
-	if m, ok := k.Lattice.(interface{ merges() bool }); o.mergeFields != (ok && m.merges()) && k.Problem == nil {
+	if m, ok := k.Lattice.(interface{ mergesFields() bool }); o.mergeFields != (ok && m.mergesFields()) && k.Problem == nil {
 		k.Problem = errMergeFields
 	}
 
@@ -229,6 +229,8 @@ func (h base) String() string { return h.id.String() }
 // hostedLattice returns the lattice that is registered for the variable on this node.
 func hostedLattice(h base) (wire.Lattice, error) {
 	kind, ok := h.engine.Hosted(h.id.Kind())
+
+	// Unbound means that the place was not created by a silo, a client or a node.
 	if !ok && wire.Unbound(h.engine) {
 		return nil, fmt.Errorf("variable %s: %w: %w", h.id, wire.ErrNoSuchKind, wire.ErrUnbound)
 	}

@@ -228,6 +228,7 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 // withoutTurn calls wait. In a grain's method that returns an iterator, it gives up the turn, so that other calls of the
 // grain run meanwhile. wait's context then ends when the grain leaves its silo.
 func withoutTurn(ctx context.Context, wait func(context.Context) error) (err error) {
+	// Only the context of a method that returns an iterator has a value for StreamKey.
 	if ctx.Value(wire.StreamKey{}) == nil {
 		return wait(ctx)
 	}

@@ -94,10 +94,10 @@ func (s *supervisor) Prepare(ctx context.Context) (capture func(context.Context)
 	}
 
 	return func(captureCtx context.Context) (func(io.Writer) error, error) {
-		// Deletions wait while captures is above 0 (BeforeDelete), so that the events of this moment stay until they are
+		// Deletions wait while pendingBackups is above 0 (BeforeDelete), so that the events of this moment stay until they are
 		// copied.
-		s.captures.Add(1)
-		release := sync.OnceFunc(func() { s.captures.Add(-1) })
+		s.pendingBackups.Add(1)
+		release := sync.OnceFunc(func() { s.pendingBackups.Add(-1) })
 		context.AfterFunc(ctx, release)
 		headers, err := b.capture(captureCtx)
 		if err != nil {
@@ -164,8 +164,8 @@ func (b *backup) copyStates(ctx context.Context) error {
 			return err
 		}
 
-		// If a key is deleted after it was copied, only its marker brings the deletion into the copy. So the copy must end before
-		// markers expire.
+		// If a key is deleted after it was copied, only its delete marker (tombstone) brings the deletion into the copy. So the
+		// copy must end before markers expire.
 		if ttl := info.Config.SubjectDeleteMarkerTTL; ttl > 0 && time.Since(b.startedAt) > ttl*5/6 { // the remainder allows for clock skew
 			return fmt.Errorf("it has taken over %v, and may have missed a deletion. Back up when fewer states are saved, or keep them at another provider",
 				ttl*5/6)

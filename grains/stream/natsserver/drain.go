@@ -33,14 +33,14 @@ func (s *supervisor) KeepsAlone(store string) (bool, error) {
 	return false, s.checkReplicated()
 }
 
-// dependsOn reports whether only the silo with that store id has the events. A server that is joining may have none yet, so it
-// does not count.
+// dependsOn reports whether only the silo with that store id has the events: it is the source of a move (From), or the only
+// remaining server of the set (servers.go). A server that is joining may have none yet, so it does not count.
 func (set serverSet) dependsOn(store string, members map[string]string) bool {
 	hasEvents := func(id string) bool { return id != store && id != set.Joining && members[id] != "" }
 	return set.From == store || slices.Contains(set.Servers, store) && store != set.Joining && !slices.ContainsFunc(set.Servers, hasEvents)
 }
 
-// isChanging reports whether a server is joining, leaving or retiring, or the server of a removed silo still has a vote.
+// isChanging reports whether a server is joining, leaving or retiring (retire.go), or the server of a removed silo still has a vote.
 func (set serverSet) isChanging(members map[string]string) bool {
 	removed := slices.ContainsFunc(set.Servers, func(id string) bool { return members[id] == "" })
 	return set.Joining != "" || set.Leaving != "" || len(set.Retiring) > 0 || removed

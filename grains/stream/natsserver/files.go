@@ -106,7 +106,7 @@ func (s *supervisor) trackFiles(dir string) (stopped func()) {
 	return func() {
 		cancel()
 		<-done
-		if err := renewList(dir, filesIn(dir), nil); err != nil {
+		if err := replaceFileList(dir, filesIn(dir), nil); err != nil {
 			warn(err)
 		}
 
@@ -114,10 +114,10 @@ func (s *supervisor) trackFiles(dir string) (stopped func()) {
 	}
 }
 
-// awaitList waits until the list no longer contains the files that NATS has removed so far. A purge (the deletion of a key's
-// events) removes a file that it has emptied, and records that nowhere. So after a crash the file would be restored, with its
-// events.
-func awaitList(ctx context.Context, dir string) error {
+// awaitFileListUpdate waits until the list no longer contains the files that NATS has removed so far. A purge (the deletion of a
+// key's events) removes a file that it has emptied, and records that nowhere. So after a crash the file would be restored, with
+// its events.
+func awaitFileListUpdate(ctx context.Context, dir string) error {
 	listed := func() (names []string) {
 		b, _ := os.ReadFile(listPath(dir))
 		_ = json.Unmarshal(b, &names) // a list that is missing or damaged names nothing
@@ -164,12 +164,12 @@ func linkFiles(dir string) (linkErr error) {
 		}
 	}
 
-	return errors.Join(linkErr, renewList(dir, names, links))
+	return errors.Join(linkErr, replaceFileList(dir, names, links))
 }
 
-// renewList replaces the list, and removes the hard links that are not in links. If the list cannot be written, it is
+// replaceFileList replaces the list, and removes the hard links that are not in links. If the list cannot be written, it is
 // removed: the old one would name files that have expired, and their links would keep a full disk full.
-func renewList(dir string, names []string, links map[string]bool) error {
+func replaceFileList(dir string, names []string, links map[string]bool) error {
 	writeErr := writeList(dir, names)
 	if writeErr != nil {
 		if err := os.RemoveAll(listPath(dir)); err != nil {
@@ -207,7 +207,7 @@ func relink(file, link string) error {
 	return os.Rename(link+".new", link)
 }
 
-// checkFiles runs before a server starts in dir. It restores listed files of which only the links are left, or sets them aside.
+// checkFiles runs before a server starts in dir. It restores listed files of which only the links are left, or quarantines them.
 // It returns an error if a listed file is lost, and otherwise removes the list and the links. standalone means that no other
 // server can supply events.
 func (s *supervisor) checkFiles(dir string, standalone bool) error {

@@ -12,7 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// This file is the part of a scale-down that runs on a stopping silo. The leader's part is in retire.go.
+// This file is the part of a scale-down that runs on a stopping silo. The meta leader's part is in retire.go: it retires servers,
+// which means that it moves their replicas and removes their votes.
 
 const (
 	// handOverInterval is how often a stopping silo checks whether the other servers still need it.
@@ -51,7 +52,7 @@ func (s *supervisor) HandOver(ctx context.Context) error {
 func (s *supervisor) requestRetirement(ctx context.Context) (needed bool, err error) {
 	self := s.site.Store
 	local := s.serving.Load()
-	if local == nil || !local.JetStreamEnabled() || !local.JetStreamIsClustered() { // it is standalone or a standby, or it has lost its vote
+	if local == nil || !local.JetStreamEnabled() || !local.JetStreamIsClustered() { // it is standalone or non-voting, or has lost its vote
 		return false, nil
 	}
 

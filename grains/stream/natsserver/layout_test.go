@@ -51,7 +51,7 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 			}
 		}
 
-		require.True(t, g.isSettled(z, z), "seed %d", seed)
+		require.True(t, g.isConverged(z, z), "seed %d", seed)
 		require.Empty(t, l.zoneRisks(), "seed %d", seed)
 
 		for _, p := range l.streams {

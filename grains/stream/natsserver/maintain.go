@@ -11,19 +11,20 @@ import (
 )
 
 // This file manages the servers as a whole, on the supervisor's goroutine. step (servers.go) calls maintain on the silo whose
-// server is the meta leader. maintain compares the server set with what NATS reports, and makes the next change: it removes
-// servers, changes the number of replicas of streams, completes a join, or moves replicas and leaders between zones (zones.go).
-// lowerQuorum and enableNewServerVote are for the time without a leader: seekLeader calls them on any silo of the set.
+// server is the meta leader. maintain compares the server set (serverSet) with what NATS reports, and makes the next change: it
+// removes servers, changes the number of replicas of streams, completes a join, or moves replicas and leaders between zones
+// (zones.go). lowerQuorum and enableNewServerVote are for the time without a leader: seekLeader calls them on any silo of the
+// set.
 
 // maintain removes the servers of removed silos, and ensures that each stream is stored on as many servers as replicasFor
-// requires, in different zones. Only the leader's silo calls it. settled reports that nothing is left to do.
+// requires, in different zones. Only the leader's silo calls it. converged reports that nothing is left to do.
 //
 // The server of a removed silo is deleted from the set in the ledger last, after NATS has dropped it and has adapted the numbers
 // of replicas. So after a failure or a change of leader, the ledger still shows what is to be done. maintain returns when it has
 // changed a number of replicas or the set, and the next step continues.
-func (s *supervisor) maintain(set serverSet, replace func(serverSet) error, members map[string]string, removed []string) (settled bool, err error) {
-	// next is the new set: without the servers of removed silos, and with the change of a leaving server into a standby
-	// completed.
+func (s *supervisor) maintain(set serverSet, replace func(serverSet) error, members map[string]string, removed []string) (converged bool, err error) {
+	// next is the new set: without the servers of removed silos, and with the change of a leaving server into a standby (a
+	// non-voting server) completed.
 	next := set
 	next.Servers = slices.DeleteFunc(slices.Clone(set.Servers), func(id string) bool { return slices.Contains(removed, id) })
 	next.Leaving = ""
@@ -58,7 +59,7 @@ func (s *supervisor) maintain(set serverSet, replace func(serverSet) error, memb
 
 	s.zoneRisks.Store(new(l.zoneRisks()))
 
-	// If the retirement cannot continue now, the changes below may be what it is waiting for.
+	// If the retirement of servers (retire.go) cannot continue now, the changes below may be what it is waiting for.
 	changed, retireErr := s.retire(set, replace, members, removed, l)
 	if changed {
 		return false, retireErr
@@ -75,7 +76,7 @@ func (s *supervisor) maintain(set serverSet, replace func(serverSet) error, memb
 		if !l.allListed || l.moving() { // it could not open a stream that still depends on other servers
 			return false, nil
 		}
-		// The events move to a new epoch, whose server runs without a NATS cluster.
+		// The events move to a new epoch (see doc.go), whose server runs without a NATS cluster.
 		next.Epoch, next.From = set.Epoch+1, next.Servers[0]
 	}
 
@@ -104,7 +105,7 @@ func (s *supervisor) maintain(set serverSet, replace func(serverSet) error, memb
 
 	leadersPlaced, err := s.preferLeaders(c, l, leaderZone)
 	caughtUp := len(zones) == 0 || len(s.local.laggingSince) == 0 // otherwise zoneRisks will change over time, so step must run again
-	return l.allListed && spread && leadersPlaced && caughtUp && set.isSettled(members, zones), err
+	return l.allListed && spread && leadersPlaced && caughtUp && set.isConverged(members, zones), err
 }
 
 // isJoinOver reports whether the wait for the joining server id is over: it has caught up, its silo was removed, or it has taken

@@ -13,10 +13,11 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// This file moves all streams to a new epoch, when one server becomes a NATS cluster or a cluster shrinks to one server. step
-// (servers.go) calls move on the silo that serverSet.From names. move starts a second server, which only this process can reach,
-// on the old directory, pipes a snapshot of each stream into the new servers, and waits until the replicas are complete
-// (verify.go). The file ends with the helpers for requests to JetStream's API, which the whole package uses.
+// This file moves all streams to a new epoch (a new generation of the servers' directories), when one server becomes a NATS
+// cluster or a cluster shrinks to one server. step (servers.go) calls move on the silo that serverSet.From names. move starts a
+// second server, which only this process can reach, on the old directory, pipes a snapshot of each stream into the new servers,
+// and waits until the replicas are complete (verify.go). The file ends with the helpers for requests to JetStream's API, which
+// the whole package uses.
 
 // apiTimeout is how long a server may take to answer. A server without a leader does not answer at all.
 const apiTimeout = 10 * time.Second

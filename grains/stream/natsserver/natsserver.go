@@ -109,11 +109,11 @@ type supervisor struct {
 	missingSince map[string]time.Time          // by store id: since when a server's silo has not been a member
 	archive      func() (io.ReadCloser, error) // opens the backup to restore; nil once it is loaded
 
-	captures     atomic.Int32 // the number of backups whose events are not copied yet
-	adaptFailure wire.Failing
-	dataLoss     atomic.Pointer[dataLoss]
-	servers      atomic.Pointer[[]string]       // the store ids of the server set
-	zoneRisks    atomic.Pointer[[]wire.Trouble] // what layout.zoneRisks returned when this silo's server was last the leader
+	pendingBackups   atomic.Int32 // the number of backups whose events are not copied yet
+	reconcileFailure wire.Failing
+	dataLoss         atomic.Pointer[dataLoss]
+	servers          atomic.Pointer[[]string]       // the store ids of the server set
+	zoneRisks        atomic.Pointer[[]wire.Trouble] // what layout.zoneRisks returned when this silo's server was last the leader
 
 	siloStates atomic.Pointer[func() (staying, departed []string)] // see FollowSilos
 	stopping   atomic.Bool                                         // HandOver has been called
@@ -236,7 +236,7 @@ func (s *supervisor) Delete(ctx context.Context, name, key string) (stream.Delet
 // BeforeDelete is for silos. A deletion waits until BeforeDelete has returned nil on each silo. Otherwise a backup in progress
 // would lack events that existed at the moment that it captured.
 func (s *supervisor) BeforeDelete() error {
-	if s.captures.Load() > 0 {
+	if s.pendingBackups.Load() > 0 {
 		return errors.New("a backup has yet to copy the events. Wait for its end")
 	}
 	return nil
@@ -246,7 +246,7 @@ func (s *supervisor) BeforeDelete() error {
 // lagging server still has the purge in its Raft log, which it replays.
 func (s *supervisor) AfterDelete(ctx context.Context) error {
 	if srv := s.serving.Load(); srv != nil {
-		return awaitList(ctx, filepath.Dir(srv.StoreDir()))
+		return awaitFileListUpdate(ctx, filepath.Dir(srv.StoreDir()))
 	}
 	return nil
 }
@@ -284,7 +284,7 @@ func (s *supervisor) Ping(ctx context.Context) error {
 
 // Examine reports the current health warnings.
 func (s *supervisor) Examine(f *wire.Findings) {
-	s.adaptFailure.Report(f, wire.Trouble{
+	s.reconcileFailure.Report(f, wire.Trouble{
 		Area: wire.AreaProvider, Name: "streams", What: "the servers of streams have not adapted to the silos",
 		Next: "Start the silos that are down, or remove those that are gone permanently",
 	})

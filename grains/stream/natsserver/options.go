@@ -192,7 +192,7 @@ var expectedMessages = []string{
 	"TLS certificate chain and hostname of solicited routes", // actor.TLS.BetweenSilos verifies them
 	"Plaintext passwords detected",                           // generated for this process
 	"Waiting for routing to be established",
-	"our server was removed from the cluster",                                // it has become a standby
+	"our server was removed from the cluster",                                // it has become a non-voting standby
 	"JetStream has not established contact with a meta leader",               // temporary
 	"Metalayer blocking snapshot", "Did not receive all stream info results", // retried
 	"Error trying to connect to route", "Error flushing: ", "TLS route handshake error: EOF", // a silo is down

@@ -20,7 +20,8 @@ import (
 //   - Its silo has departed: it has been down for longer than a restart takes. The leader marks the server.
 //
 // A server loses its vote only when a majority of each stream's replicas is complete on the servers that remain. They then have
-// every acknowledged event. If its silo returns, it is a standby until NATS readmits it, and then joins without data.
+// every acknowledged event. If its silo returns, it is a standby (a non-voting server) until NATS readmits it, and then joins
+// without data.
 
 const (
 	// minRemaining is how many servers must remain when others retire. Fewer could not store three replicas.

@@ -79,12 +79,14 @@ func (s *supervisor) knowsMembers() bool {
 	if s.site.Upgraded == nil {
 		return true
 	}
+
+	// The second result of Upgraded is false while the silo starts, and true once it serves.
 	_, known := s.site.Upgraded()
 	return known
 }
 
-// redial makes a standby's server dial the servers that have joined or changed their address since it started. Those servers do
-// not dial standbys.
+// redial makes a standby (a non-voting server) dial the servers that have joined or changed their address since it started. Those
+// servers do not dial standbys.
 func (s *supervisor) redial(set serverSet) {
 	if routes := s.routes(set.Servers); slices.ContainsFunc(routes, s.local.lacksRoute) {
 		s.reroute(set, routes)

@@ -42,7 +42,7 @@ type serverSet struct {
 	Moved int `json:"moved,omitempty"`
 	// Joining is the server that has begun to join. Only one joins at a time: two without data could elect each other.
 	Joining string `json:"joining,omitempty"`
-	// Leaving is the server that has become a standby, while the others still count its vote.
+	// Leaving is the server that has become a standby (a non-voting server), while the others still count its vote.
 	Leaving string `json:"leaving,omitempty"`
 	// Retiring lists the servers of the set that are to lose their replicas and votes, in the order of Servers. See retire.go.
 	Retiring []string `json:"retiring,omitempty"`
@@ -147,19 +147,19 @@ func (s *supervisor) readSetContext(parent context.Context) (set serverSet, repl
 type localServer struct {
 	*server.Server
 	serverSet
-	settledState    string     // a fingerprint of silos and servers when step last found nothing to do
-	routes          []*url.URL // the routes that the server was given
-	leaderlessSince time.Time  // since when the servers have had no leader
-	lastRescue      time.Time  // when lowerQuorum last lowered the quorum
-	quorum          int        // the quorum that it set
-	lastEnableVote  time.Time  // when enableNewServerVote last sent its request
-	cluster         server.ClusterOpts
-	helperServer    *server.Server // see startHelperServer
-	lastCheck       time.Time
-	joiningSince    time.Time // since when this server, as the leader, has waited for a joining server
-	excessSince     time.Time // since when a zone has had too many servers
-	stopTracking    func()    // see trackFiles; nil for a standby
-	standby         bool      // whether the server stores nothing, and only forwards requests
+	convergedFingerprint string     // a fingerprint of silos and servers when step last found nothing to do
+	routes               []*url.URL // the routes that the server was given
+	leaderlessSince      time.Time  // since when the servers have had no leader
+	lastRescue           time.Time  // when lowerQuorum last lowered the quorum
+	quorum               int        // the quorum that it set
+	lastEnableVote       time.Time  // when enableNewServerVote last sent its request
+	cluster              server.ClusterOpts
+	helperServer         *server.Server // see startHelperServer
+	lastCheck            time.Time
+	joiningSince         time.Time // since when this server, as the leader, has waited for a joining server
+	excessSince          time.Time // since when a zone has had too many servers
+	stopTracking         func()    // see trackFiles; nil for a standby
+	standby              bool      // whether the server stores nothing, and only forwards requests
 
 	watcher      *nats.Conn // the subscription that counts elections; see supervisor.watchElections
 	elections    atomic.Int64
@@ -194,7 +194,7 @@ func (s *supervisor) hasLeader() bool {
 }
 
 // run is the supervisor's goroutine. It calls step until the silo stops, and skips the call while nothing has changed since step
-// last reported that everything was settled.
+// last reported that the servers had converged.
 func (s *supervisor) run() {
 	var failingSince time.Time // zero while step succeeds
 	lastWarning := ""
@@ -216,22 +216,22 @@ func (s *supervisor) run() {
 			staying, departed := s.silos()
 			current = fmt.Sprint(members, staying, departed, zones, leaderZone, s.knowsMembers(), len(s.local.ActivePeers()),
 				s.countActive(s.local.Server), s.local.JetStreamEnabled(), s.local.JetStreamIsLeader(), s.local.elections.Load())
-			if current == s.local.settledState && time.Since(s.local.lastCheck) < recheckInterval {
+			if current == s.local.convergedFingerprint && time.Since(s.local.lastCheck) < recheckInterval {
 				continue
 			}
 		}
 
-		settled, err := s.step(members)
+		converged, err := s.step(members)
 		switch {
 		case err == nil:
 			failingSince = time.Time{}
 			lastWarning = ""
-			s.adaptFailure.Note(nil)
+			s.reconcileFailure.Note(nil)
 		case failingSince.IsZero():
 			failingSince = time.Now()
 		case time.Since(failingSince) > gracePeriod && err.Error() != lastWarning && s.ctx.Err() == nil:
 			lastWarning = err.Error()
-			s.adaptFailure.Note(err)
+			s.reconcileFailure.Note(err)
 			s.site.Logger.Warn("the servers of streams have not adapted to the silos yet", slog.Any("error", err))
 		}
 
@@ -239,16 +239,16 @@ func (s *supervisor) run() {
 			s.setReason("%v", err)
 		}
 
-		if settled && s.local != nil {
-			s.local.settledState = current
+		if converged && s.local != nil {
+			s.local.convergedFingerprint = current
 			s.local.lastCheck = time.Now()
 		}
 	}
 }
 
 // step brings this silo's server one step closer to its desired state, and the whole set too if this server is the leader.
-// settled reports that nothing is left to do.
-func (s *supervisor) step(members map[string]string) (settled bool, err error) {
+// converged reports that nothing is left to do.
+func (s *supervisor) step(members map[string]string) (converged bool, err error) {
 	set, replace, err := s.readSet()
 	if err != nil {
 		return false, fmt.Errorf("read the list of servers: %w", err)
@@ -344,7 +344,7 @@ func (s *supervisor) step(members map[string]string) (settled bool, err error) {
 		return true, nil
 	}
 	if !s.local.JetStreamIsLeader() {
-		return set.isSettled(members, zones), nil
+		return set.isConverged(members, zones), nil
 	}
 
 	return s.maintain(set, replace, members, removed)

@@ -17,8 +17,8 @@ import (
 )
 
 // This file checks that servers really have the streams that they should. launch calls checkAllOpened after it has started a
-// standalone server. move calls awaitReplicas after it has copied the streams to a new epoch, before the old directory may be
-// removed. Both run on the supervisor's goroutine.
+// standalone server. move calls awaitReplicas after it has copied the streams to new directories (move.go), before the old
+// directory may be removed. Both run on the supervisor's goroutine.
 
 // stallTimeout is how long copying between servers may make no progress before it starts from scratch.
 const stallTimeout = 30 * time.Second

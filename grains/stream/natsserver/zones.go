@@ -71,8 +71,8 @@ func (z zones) dominant() (zone string, limit int) {
 	return "", 0
 }
 
-// isStandby reports whether a silo stays out of the server set: it is currently leaving the set, it has just retired, or its zone
-// is the dominant one (zones.dominant) and has as many servers as it may.
+// isStandby reports whether a silo stays out of the server set: it is currently leaving the set, it has just retired (retire.go),
+// or its zone is the dominant one (zones.dominant) and has as many servers as it may.
 func (set serverSet) isStandby(id string, z zones) bool {
 	if set.awaitsReadmission(id) {
 		return true
@@ -92,8 +92,8 @@ func (set serverSet) excessServer(members map[string]string, z zones) string {
 	return ""
 }
 
-// isSettled reports whether no server has to join or leave.
-func (set serverSet) isSettled(members map[string]string, z zones) bool {
+// isConverged reports whether no server has to join or leave.
+func (set serverSet) isConverged(members map[string]string, z zones) bool {
 	standbys := 0
 	for id := range members {
 		if set.isStandby(id, z) || set.isRetired(id) { // a retired server notices by itself when it may join

@@ -81,7 +81,7 @@ func setHeader(m *nats.Msg, name, text string) {
 
 // Check implements wire.EventChecker.
 func (l *log) Check(name string, e wire.Event) error {
-	maxSize := l.payload.Load()
+	maxSize := l.serverMaxPayload.Load()
 	retention := stream.Retention{MaxBytes: l.MaxBytes}
 	if s := l.settingsOf(name); s != nil {
 		retention.MaxBytes = s.maxBytes
@@ -130,6 +130,7 @@ func (l *log) Append(ctx context.Context, name string, e wire.Event) (uint64, er
 	for attempt := 0; ; attempt++ {
 		sequence, err := a.attempt(ctx)
 		if err == nil {
+			// The position is the NATS sequence plus an offset: see timeline.go.
 			t, _ := l.timelineOf(name).snapshot()
 			return t.Shifts.position(sequence), nil
 		}
@@ -195,7 +196,7 @@ func (a *appendOp) attempt(ctx context.Context) (uint64, error) {
 }
 
 // attemptWithAppID makes an attempt for an event whose ID the application has chosen. As long as a silo of release 0.3 or earlier
-// may have stored the event under its unkeyed message ID within the window, attemptWithAppID looks for that copy first.
+// may have stored the event under its unkeyed message ID (dedup.go) within the window, attemptWithAppID looks for that copy first.
 func (a *appendOp) attemptWithAppID(ctx context.Context, window time.Duration) (uint64, error) {
 	if until, now := a.unkeyedIDsUntil(), time.Now(); now.Sub(until) < window {
 		if now.Before(until) {

@@ -70,6 +70,8 @@ func msgIDIn(h nats.Header) string { return cmp.Or(h.Get(keyedHeader), h.Get(nat
 // first seen serving. Until the silo serves, the result keeps advancing.
 func (l *log) unkeyedIDsUntil() time.Time {
 	isServing := true
+
+	// The results of Upgraded are false while the silo starts, and true once it serves.
 	if l.site.Upgraded != nil {
 		isServing, _ = l.site.Upgraded()
 	}

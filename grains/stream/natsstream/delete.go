@@ -42,7 +42,8 @@ func (l *log) Delete(ctx context.Context, name, key string) (stream.Deleted, err
 }
 
 // purge is one attempt of Delete. Its request names a last sequence, so if it arrives late it deletes no later event. maybePurged
-// and listed carry over between attempts: how many events an unanswered purge may have deleted, and the holes that were listed.
+// and listed carry over between attempts: how many events an unanswered purge may have deleted, and the deleted ranges that were
+// listed (holes.go).
 func (l *log) purge(ctx context.Context, name, key string, maybePurged *uint64, listed *listing) (zero stream.Deleted, _ error) {
 	subject := l.subject(name, key)
 	last, err := l.getMessage(ctx, name, getRequest{LastFor: subject}) // only a leader answers this request
@@ -50,6 +51,8 @@ func (l *log) purge(ctx context.Context, name, key string, maybePurged *uint64, 
 		return zero, err
 	}
 
+	// The result has the stream's state, the offsets from sequences to positions (Shifts), and the generation number of those
+	// offsets (Turn): see timeline.go.
 	before, err := l.reconcile(ctx, name)
 	if err != nil {
 		return zero, err

@@ -12,8 +12,9 @@ import (
 
 // This file distinguishes deleted events from expired ones at the beginning of a stream. Both raise the stream's first sequence,
 // and NATS does not report which has happened. Readers must report only an expiry. So before a deletion purges, recordIntent
-// writes into the stream's timeline how far the purge may move the first sequence. A reader that finds the first sequence past
-// its own position reads that record, after it has queried the server. holes.go covers deleted events in the middle of a stream.
+// writes into the stream's ledger record, its timeline (timeline.go), how far the purge may move the first sequence. A reader
+// that finds the first sequence past its own position reads that record, after it has queried the server. holes.go covers deleted
+// events in the middle of a stream.
 
 // deletionRecord records that the events from the sequence From up to, but not including, To are deleted or about to be.
 type deletionRecord struct {

@@ -13,8 +13,8 @@ import (
 // keeps them as holes. The list is bounded. A hole that is missing from it hides no expiry: a reader that meets it is told that
 // the events have expired or were deleted.
 
-// maxHoles limits the size of a stream's timeline, which is written every few seconds. maxListed limits how many events of its
-// key a deletion reads.
+// maxHoles limits the size of a stream's ledger record (timeline.go), which is written every few seconds. maxListed limits how
+// many events of its key a deletion reads.
 const maxHoles, maxListed = 1024, 1 << 16
 
 // hole is the half-open range of sequences [from, to).

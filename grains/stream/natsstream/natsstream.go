@@ -127,7 +127,7 @@ func (p provider) Open(site wire.EventSite) (_ wire.EventLog, err error) {
 		return nil, err
 	}
 
-	l.payload.Store(cmp.Or(l.conn().MaxPayload(), defaultMaxPayload))
+	l.serverMaxPayload.Store(cmp.Or(l.conn().MaxPayload(), defaultMaxPayload))
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.background.Go(func() { l.checkpointLoop(l.ctx) })
 	l.background.Go(func() { l.keepConnected(l.ctx, options) })
@@ -146,9 +146,9 @@ type log struct {
 	ctx         context.Context
 	cancel      context.CancelFunc
 	background  sync.WaitGroup
-	// payload is the max_payload of the last server that answered. The connection knows it too, under a lock that it holds
+	// serverMaxPayload is the max_payload of the last server that answered. The connection knows it too, under a lock that it holds
 	// while it dials.
-	payload atomic.Int64
+	serverMaxPayload atomic.Int64
 	// connErrors has the connection's recent errors. They explain a request that the connection cannot or may not send, which
 	// merely times out.
 	connErrors      wire.Failing
@@ -184,7 +184,7 @@ func (l *log) Ping(ctx context.Context) error {
 		return fmt.Errorf("NATS JetStream does not answer: %w", l.explain(err))
 	}
 
-	l.payload.Store(l.conn().MaxPayload())
+	l.serverMaxPayload.Store(l.conn().MaxPayload())
 	l.unkeyedIDsUntil() // so that a silo that rarely publishes still notices when it began to serve
 	return nil
 }
@@ -278,7 +278,8 @@ func isPermanent(err error) bool {
 	return errors.Is(err, errForeign) || errors.Is(err, errOtherCluster) || errors.Is(err, nats.ErrConnectionClosed)
 }
 
-// ensure returns the settings of a stream. It queries the server unless they are cached.
+// ensure returns the settings of a stream. It queries the server unless they are cached. On first use it also loads the stream's
+// ledger record (timeline.go).
 func (l *log) ensure(ctx context.Context, stream string) (*settings, error) {
 	var err error
 	switch s := l.settingsOf(stream); {
@@ -367,7 +368,7 @@ func (l *log) streamInfo(ctx context.Context, stream string) (*jetstream.StreamI
 		}
 	}
 
-	l.payload.Store(l.conn().MaxPayload())
+	l.serverMaxPayload.Store(l.conn().MaxPayload())
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

@@ -22,7 +22,8 @@ import (
 // This file reads a key or a partition of a stream, on the goroutine that ranges over Read. A reader creates a temporary consumer
 // after its last sequence, and pulls batches from it. After a failure it creates a new one. The server skips expired events
 // silently, so the reader checks for expiry with each new consumer, and whenever it may have fallen behind. Heartbeats become the
-// marker MarkPassed. Internally, the reader counts in sequences, and turns them into positions (timeline.go) when it yields.
+// marker MarkPassed (see doc.go). Internally, the reader counts in sequences, and turns them into positions (timeline.go) when it
+// yields.
 
 // A reader sends its own pull requests. The iterators of the NATS client accept a byte limit only above the largest possible
 // message, and do not report how far the server has scanned.
@@ -116,7 +117,8 @@ func (r *reader) recordResult(err error) {
 }
 
 // yieldMarker advances the reader to the sequence upTo without an event, and yields the marker m if the query asks for markers.
-// Up to deleted.Unlisted the deletion record may lack holes, so there an expiry may really be a deletion (OrDeleted).
+// Up to deleted.Unlisted the deletion record may lack deleted ranges (holes.go), so there an expiry may really be a deletion
+// (OrDeleted).
 func (r *reader) yieldMarker(m wire.EventMark, upTo uint64) error {
 	e := wire.Event{Position: r.shifts.position(upTo), Mark: m, OrDeleted: m != wire.MarkPassed && r.After < r.deleted.Unlisted}
 	r.After = upTo
@@ -127,7 +129,8 @@ func (r *reader) yieldMarker(m wire.EventMark, upTo uint64) error {
 	return nil
 }
 
-// locate compares the stream with its timeline, and turns After into a sequence under the current shifts.
+// locate compares the stream with its ledger record (timeline.go), and turns After into a sequence under the current shifts, the
+// offsets from sequences to positions.
 func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if !r.msgIDsSince.IsZero() {
 		return r.streamInfo(ctx, r.Stream)

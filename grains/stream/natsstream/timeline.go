@@ -439,7 +439,7 @@ func (l *log) checkpointLoop(ctx context.Context) {
 }
 
 // writeCheckpoint raises Reached to the stream's last sequence, unless that has not grown or was recorded a moment ago. It also
-// drops the holes that end before the stream's first sequence.
+// drops the deleted ranges (holes.go) that end before the stream's first sequence.
 func (l *log) writeCheckpoint(ctx context.Context, stream string) error {
 	c, err := l.reconcile(ctx, stream)
 	if err != nil || c.State.LastSeq <= c.Reached.Seq || c.TimeStamp.Sub(c.Reached.Time) < checkpointInterval/2 {

@@ -44,8 +44,8 @@ func (c *sharedCopy) addReader(r *Reader, name string) {
 	c.readers[r] = struct{}{}
 }
 
-// isClose reports whether bytes is within 1/64 of charged.
-func isClose(charged, bytes int) bool { return max(bytes-charged, charged-bytes) <= charged/64 }
+// withinTolerance reports whether bytes is within 1/64 of charged.
+func withinTolerance(charged, bytes int) bool { return max(bytes-charged, charged-bytes) <= charged/64 }
 
 // charge counts a decoded state of the given size towards the principal's limit in the Set, which is half of the Set's capacity,
 // and towards its memory quota (Request.Hold). The caller holds the lock of the copy.
@@ -63,7 +63,7 @@ func (r *Reader) charge(bytes int) error {
 // holds the lock of the copy.
 func (r *Reader) chargeQuota(bytes int) error {
 	account := r.account
-	if r.reserveMemory == nil || isClose(account.bytes, bytes) {
+	if r.reserveMemory == nil || withinTolerance(account.bytes, bytes) {
 		return nil
 	}
 

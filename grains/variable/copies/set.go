@@ -281,7 +281,7 @@ func (s *Set) resize(c *sharedCopy, bytes int) error {
 // setAccountUsage sets the size with which a copy counts towards its principal's limit, which is half of the set's capacity,
 // unless the current size is within 1/64 of bytes. The caller holds the lock of the copy.
 func (s *Set) setAccountUsage(account *quotaAccount, id wire.ID, bytes int) error {
-	if isClose(account.usage, bytes) {
+	if withinTolerance(account.usage, bytes) {
 		return nil
 	}
 

@@ -30,6 +30,7 @@ type sharedCopy struct {
 	catchUpWanted chan struct{} // capacity one; signals that there is a pending catch-up request
 	done          chan struct{} // closed when the goroutine has ended, after endErr is set
 
+	// position.Trail identifies a replica's list of recent changes, and position.Number is an offset in that list.
 	position wire.Tail // how far the decoded state has caught up; only the goroutine uses it
 
 	// Set.mu guards the following fields.
@@ -154,6 +155,8 @@ func (c *sharedCopy) serveCatchUp() (err error) {
 
 	position := c.position
 	maxBytes := 0
+
+	// With Now, the read returns at once instead of waiting for a change.
 	position.Now = true
 
 	if !c.loaded {
@@ -184,6 +187,7 @@ func (c *sharedCopy) serveCatchUp() (err error) {
 // admit charges the readers for the memory of a state before it is decoded. Readers over their quota are refused. It returns an
 // error if no reader is left. The caller holds mu.
 func (c *sharedCopy) admit(size int, state []byte) error {
+	// Weigh estimates the memory that decoding the state takes.
 	bytes, refusal := c.decoded.Weigh(size, state)
 	bytes = max(bytes, c.decoded.Bytes())
 
@@ -244,6 +248,7 @@ func (c *sharedCopy) applyAnswer(a Answer) (err error) {
 		}
 	}
 
+	// Novelties are the new parts of the deltas since the previous position.
 	for _, delta := range a.At.Novelties {
 		if err := c.decoded.Join(delta, false); err != nil {
 			return err
@@ -262,7 +267,7 @@ func (c *sharedCopy) applyAnswer(a Answer) (err error) {
 	}
 
 	c.loaded, bytes = true, c.decoded.Bytes()
-	if size := bytes + c.chargedLog(); len(c.readers) > 0 && !isClose(c.chargedBytes, size) { // A reader that has stalled is charged too.
+	if size := bytes + c.chargedLog(); len(c.readers) > 0 && !withinTolerance(c.chargedBytes, size) { // A reader that has stalled is charged too.
 		c.chargedBytes = size
 		if err := c.chargeAll(bytes); err != nil {
 			return err
