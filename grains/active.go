@@ -32,7 +32,8 @@ func IfActive(c Caller) Caller { return wire.IfActive(c) }
 // Incoming interceptors see each activation by a silo as a call of the method "AlwaysActive".
 //
 // It fails with [ErrNoSuchMethod] while a silo runs release 0.5 or an earlier one. For a stateless worker the error is an
-// *[Invalid]. Sessions and devices get [ErrDenied], and other clients need permission for the method "AlwaysActive".
+// *[Invalid]. Devices, and clients that connect through Silo.Edges or Silo.API, get [ErrDenied], and other clients need permission
+// for the method "AlwaysActive".
 func SetAlwaysActive(ctx context.Context, g wire.Referrer) error { return wire.SetAlwaysActive(ctx, g) }
 
 // ClearAlwaysActive undoes [SetAlwaysActive], if that was called. The grain is then deactivated when it is idle, like any other.

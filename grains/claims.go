@@ -18,11 +18,12 @@ import (
 type Claims = wire.Claims
 
 // ClaimsOf returns the claims of the session that has begun the request which ctx serves. Pass it the context of a method, an
-// interceptor, a hook or a rule. Calls that a grain makes with that context keep the claims.
+// interceptor, an authorization hook or a rule. Calls that a grain makes with that context keep the claims.
 //
 // Claims are personal data, and an erasure could not find copies of them. So they are never stored with background work: durable
 // calls, steps of sagas and subscribers have the [Origin], and zero claims. Pass them the principal, and let them look up what
 // they need. A name or an e-mail address in their arguments would survive an erasure too.
 //
-// Claims are also zero for a client at the silos' port, and after a call has passed through a silo whose release has no claims.
+// Claims are also zero for a client that connects to the silos' own port, and so has no login session, and after a call has passed
+// through a silo whose release has no claims.
 func ClaimsOf(ctx context.Context) Claims { return wire.ClaimsOf(ctx).Copy() }

@@ -13,8 +13,8 @@ import (
 //
 // The called grain stores the call under the name, replacing any delayed call that it has under that name, for any method. Inside
 // a transaction, storing the call is part of the transaction. Once it is due, it is an ordinary durable call, with the caller's
-// request values, its own [CallKey], and retries. A time in the past means now. The method may store its next call under the same
-// name, and is then not retried if it fails.
+// request values (see [Value]), its own [CallKey], and retries. A time in the past means now. The method may store its next call
+// under the same name, and is then not retried if it fails.
 //
 // [Reminders] lists the call until it has succeeded, and erasing the grain drops it. Like setting a reminder, storing or cancelling
 // the call activates the grain.

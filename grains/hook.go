@@ -8,7 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Origin describes who started a request. It can be set only by silos, and by those clients at the silos' port that may commit
+// Origin describes who started a request. It can be set only by silos, and by those clients at the silos' own port that may commit
 // transactions. Its fields are:
 //   - [wire.Origin.Principal] is the principal of the client or device, or "" if it has none.
 //   - [wire.Origin.Client] is true if a client or a device started the request, and false if a silo did.
@@ -16,8 +16,8 @@ import (
 //   - [wire.Origin.Direct] is true if that client made this call itself, with no grain in between.
 type Origin = wire.Origin
 
-// OriginOf returns the origin of the request that ctx serves. Pass it the context of a method, an interceptor, a hook, a saga's
-// step or a subscriber.
+// OriginOf returns the origin of the request that ctx serves. Pass it the context of a method, an interceptor, an authorization
+// hook, a saga's step or a subscriber.
 //
 // Calls that a grain makes with that context keep the origin, with Direct cleared. A durable call has the origin that it was
 // stored with, a saga's step has the origin of the saga's Start call, and an event has the origin of its Publish call. Reminders,
@@ -42,7 +42,7 @@ type Hook struct {
 
 // HookOf returns the Hook for the context of a hook. With any other context, its reads and calls fail.
 func HookOf(ctx context.Context) Hook {
-	request := wire.AskedOf(ctx)
+	request := wire.AskedOf(ctx) // the request that is being authorized
 	if request == nil {
 		return Hook{}
 	}
@@ -79,6 +79,7 @@ func Arguments[A any](ctx context.Context) (args A, err error) {
 		return args, err
 	}
 
+	// The argument of a framework method, such as Publish, is a wrapper around the application's encoded value.
 	if wrapper, ok := decoded.(wire.Carrier); ok {
 		encoded, codec := wrapper.Carried(request.Kind)
 		if codec, ok := codec.(wire.Codec[A]); ok {

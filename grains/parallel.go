@@ -84,7 +84,8 @@ func Parallel(ctx context.Context, calls ...func(context.Context) error) error {
 
 // parallelHost is the activation in whose turn Parallel is called.
 type parallelHost interface {
-	// AwaitParallel calls wait, which runs the functions, and returns with the turn. An error means that the turn is fenced.
+	// AwaitParallel calls wait, which runs the functions, and returns with the turn. An error means that the silo has lost the
+	// right to run the turn: see ErrFenced.
 	AwaitParallel(ctx context.Context, wait func()) error
 	// Panicked logs a panic.
 	Panicked(method string, value any, stack []byte) error

@@ -14,10 +14,10 @@ import (
 // state, it must make the same change.
 type Mutation[L any] func(state L, as *crdt.Minter, now int64) (delta L, err error)
 
-// Drafts checks Effect and Observe of a lattice that is a [crdt.Operation]. It makes each change twice: directly, and as a draft
-// on a copy, which is then encoded, and passed to [crdt.Observe] and [crdt.Effect]. Both must give the same bytes, except for
-// gaps (see [crdt.CloseGaps]), whatever the replicas have received meanwhile. A refused draft must change neither the minter nor
-// the argument own of Effect, and a change under another replica id than the draft's must be refused.
+// Drafts checks Effect and Observe of a lattice that is a [crdt.Operation]. It makes each change twice: directly, and as a draft (a
+// delta without a replica id) on a copy, which is then encoded, and passed to [crdt.Observe] and [crdt.Effect]. Both must give the
+// same bytes, except for gaps (see [crdt.CloseGaps]), whatever the replicas have received meanwhile. A refused draft must change
+// neither the minter nor the argument own of Effect, and a change under another replica id than the draft's must be refused.
 //
 // codec is the canonical encoding, and must also handle empty states. draw generates a random Mutation. If no Mutation uses the
 // minter or its replica id, the test passes without checking how Effect replaces them.

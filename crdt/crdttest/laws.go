@@ -13,7 +13,8 @@ import (
 
 // Laws runs each law as a property test. For each case, run plays a random history of mutators and joins at three replicas, and
 // collects every state, delta and novelty in a pool. The law draws its operands from that pool, so it sees only states that real
-// replicas can reach. A mutator is a method that changes a state and returns the delta.
+// replicas can reach. A mutator is a method that changes a state and returns the delta. A novelty is what Join returns: the part of
+// a delta that was new.
 
 // Subject is a lattice under test.
 type Subject[L crdt.Lattice[L]] struct {

@@ -7,10 +7,10 @@ import (
 )
 
 // This file lets CountBy, SumBy and AverageBy count equal elements separately. All only marks a copy of its input's Spec.
-// When a fold is declared over a marked input, it follows the Maps, FlatMaps, Filters and Unions back to the nodes where they
-// begin. Those nodes become the fold's ports. At run time, bagFold itself applies the functions of those operators to each
-// element, and counts every result. Each result passes through the codec of its node, as it would on its way to any other
-// operator.
+// When a fold (one of those three operators) is declared over a marked input, it follows the Maps, FlatMaps, Filters and Unions
+// back to the nodes where they begin. Those nodes become the fold's ports (inputs). At run time, bagFold itself applies the
+// functions of those operators to each element, and counts every result. Each result passes through the codec of its node, as it
+// would on its way to any other operator.
 
 // All makes a CountBy, SumBy or AverageBy count every contribution to in, even if several are equal:
 //

@@ -17,8 +17,8 @@ import (
 // valid encoding, and the decoder refuses all others. Every change of every operator passes through this code, so items with
 // short lengths have fast paths, and an operator reuses its buffers.
 
-// Weighted is an element with a change of its weight. The weight of an element in a collection is the number of its
-// live supports. An element is in the collection while its weight is positive.
+// Weighted is an element with a change of its weight. The weight of an element in a collection is the number of its live supports,
+// that is, of the dots or derivations that put it there. An element is in the collection while its weight is positive.
 type Weighted[E any] struct {
 	Elem   E
 	Weight int64

@@ -14,7 +14,8 @@ import (
 const maxStoredWeight = maxWeight / 2
 
 // WeightError reports that a change was refused because it would take the weight of an element out of range. Nothing has changed.
-// Weights are numbers of supports, so the code that produced the change is probably counting something else.
+// A weight counts an element's supports (the dots or derivations that put it into the collection), so the code that produced the
+// change is probably counting something else.
 type WeightError struct {
 	Elem string // the element, formatted with fmt.Sprint
 	// Weight is the weight that the element would have. If that is out of the range of int64, it is a number close to

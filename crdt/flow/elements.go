@@ -24,7 +24,7 @@ type Elements[L crdt.Lattice[L], E comparable] struct {
 // Codec returns the codec of the elements. Bind the source with it.
 func (e Elements[L, E]) Codec() crdt.Codec[E] { return e.elem }
 
-// SetElements describes the elements of an add-wins set. The weight of each is the number of dots that support it.
+// SetElements describes the elements of an add-wins set. The weight of each is the number of its dots.
 func SetElements[E comparable](elem crdt.Codec[E]) Elements[*crdt.Set[E], E] {
 	type emit = func(E, int64)
 	return Elements[*crdt.Set[E], E]{

@@ -7,9 +7,9 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Feed turns the deltas of one variable, or of one family, into weighted elements: +1 when a dot that supports an element is
-// added, and -1 when it is removed. It reports each addition and removal exactly once, however often a delta is delivered. A
-// source's operator applies its batches. NewFeed and NewFeedBy create feeds for the types of package crdt.
+// Feed turns the deltas of one variable, or of one family, into weighted elements: +1 when a dot of an element is added, and -1
+// when it is removed. It reports each addition and removal exactly once, however often a delta is delivered. A source's operator
+// applies its batches. NewFeed and NewFeedBy create feeds for the types of package crdt.
 //
 // A feed is not safe for concurrent use.
 type Feed interface {

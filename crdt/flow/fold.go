@@ -44,7 +44,8 @@ func buildFold(by, valueOf func(any) any, join func(a, b any) any, entry twoPart
 }
 
 // foldTrie is one group of a FoldBy: a binary trie over the hashes of its elements, without nodes that have one child.
-// groupFold (group.go) calls enter and leave, which recompute the values on the path to the root.
+// groupFold (group.go) calls enter and leave, which recompute the values on the path to the root. The parameter steps counts the
+// visited nodes, for Work.Steps.
 type foldTrie struct {
 	valueOf func(any) any
 	join    func(a, b any) any

@@ -9,10 +9,10 @@ import (
 )
 
 // Gate makes one operator fire (apply its input and emit a change) only at a common frontier, where its inputs agree on the batch
-// number of each source that they share. If two paths from one source meet again, one of them may be ahead, and the output would
-// show a state that never existed. So changes of an input wait until all inputs that depend on the same source can reach the same
-// batch number of that source. They are then applied as one. The view at frontier F is the operator applied to the inputs at F.
-// The price is that the output is as late as the slowest path.
+// number of each source that they share (see [Frontier]). If two paths from one source meet again, one of them may be ahead, and
+// the output would show a state that never existed. So changes of an input wait until all inputs that depend on the same source can
+// reach the same batch number of that source. They are then applied as one. The view at frontier F is the operator applied to the
+// inputs at F. The price is that the output is as late as the slowest path.
 //
 // A Gate has no I/O and is not safe for concurrent use.
 type Gate struct {

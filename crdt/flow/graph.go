@@ -15,8 +15,8 @@ import (
 )
 
 // This file turns declared nodes into a Graph. Generated code binds each node to its codec (Bind). Compile then visits the nodes
-// depth first, collects every problem, puts each node after its inputs, and computes the fingerprints. A host creates running
-// operators from the result with Graph.New.
+// depth first, collects every problem, puts each node after its inputs, and computes the fingerprints, which are hashes of the
+// nodes' code. A runtime (a host) creates running operators from the result with Graph.New.
 
 // Bound is a node with its codec and its fingerprint, which only generated code knows.
 type Bound struct {

@@ -6,7 +6,8 @@ import "iter"
 // groupFold lets elements enter or leave their groups, and remembers each touched group's old value. At the end it emits the old
 // entry with weight -1 and the new entry with +1. The implementations of group compute the values: count.go, sum.go and fold.go.
 
-// group is the state that a fold keeps for one group of elements, from which it computes the group's value.
+// group is the state that a fold keeps for one group of elements, from which it computes the group's value. The parameter steps
+// counts accesses to indexes, for Work.Steps.
 type group interface {
 	enter(e any, steps *int64)
 	leave(e any, steps *int64) (found bool)

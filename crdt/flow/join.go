@@ -7,10 +7,10 @@ import (
 )
 
 // Join returns the collection of all pairs of an element of a and an element of b with the same key. A pair is in
-// the output exactly while both of its parts are in the inputs, whichever came first and however many supports they
-// have. ka and kb must be pure.
+// the output exactly while both of its parts are in the inputs, whichever came first and whatever their weights. ka and kb must be
+// pure.
 //
-// An element that enters or leaves costs O(pairs that it adds or removes). A further support of an element costs O(1) and changes
+// An element that enters or leaves costs O(pairs that it adds or removes). A further increase of its weight costs O(1) and changes
 // nothing. The operator holds both inputs by key, but not the pairs. It is the bilinear operator of "DBSP" (Budiu et al., VLDB
 // 2023, section 4) with a distinct before each input: the change of a ⋈ b is Δa ⋈ b + a ⋈ Δb + Δa ⋈ Δb, and here one input
 // changes at a time.

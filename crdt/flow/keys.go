@@ -6,7 +6,8 @@ import "reflect"
 // Go maps use the encoding of such an element as its key. The boxed codec of these elements has a Clone, and the codec of other
 // elements has none.
 
-// boxedFor completes the boxed codec of a type. mutable reports whether the typed codec has a Clone.
+// boxedFor completes the boxed codec of a type, which takes its elements as interface values. mutable is true if the typed
+// codec has a Clone.
 func boxedFor(c codec, typ reflect.Type, mutable bool) codec {
 	if mutable || needsEncodedKey(typ) {
 		c.Clone = func(e any) any { return elementOf(c, keyOf(c, e)) }

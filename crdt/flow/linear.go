@@ -92,8 +92,8 @@ func buildUnion(inputs []codec, output codec) engine {
 	return buildCore(func(_, out codec) core { return &linear{weights{codec: out}} })(inputs, output)
 }
 
-// linear is the core of Union and sources. It passes weights on element by element. It stores only its output (the view), which
-// it needs for snapshots.
+// linear is the core (the logic, see operator.go) of Union and sources. It passes weights on element by element. It stores only its
+// output (the view), which it needs for snapshots.
 type linear struct{ view weights }
 
 func (l *linear) apply(in []item, steps *int64) ([]item, error) {

@@ -65,7 +65,7 @@ func (m *Materialized[E]) Len() int { return m.boxed.view.positive }
 // Contains reports whether e is in the collection.
 func (m *Materialized[E]) Contains(e E) bool { return m.boxed.view.weight(e) > 0 }
 
-// Weight returns the number of supports of e, or 0 if e is not in the collection.
+// Weight returns the weight of e (see [Weighted]), or 0 if e is not in the collection.
 func (m *Materialized[E]) Weight(e E) int64 { return max(0, m.boxed.view.weight(e)) }
 
 // unboxed converts boxed elements to their type. It returns nil if there are none.

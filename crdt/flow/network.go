@@ -9,9 +9,9 @@ import (
 )
 
 // Network runs a whole graph in one goroutine, without glitches (intermediate outputs that match no state of the sources). It takes
-// numbered batches of the sources. Every node fires at the common frontier of its inputs (see [Gate]), and its output carries
-// that frontier. The caller of Step decides in which order changes travel; the views at equal frontiers do not depend on it. A
-// Network has no I/O and is not safe for concurrent use.
+// numbered batches of the sources. Every node fires (applies its input and emits a change) at the common frontier of its inputs
+// (see [Gate]), and its output carries that frontier. The caller of Step decides in which order changes travel; the views at equal
+// frontiers do not depend on it. A Network has no I/O and is not safe for concurrent use.
 type Network struct {
 	graph *Graph
 	nodes []*netNode // each after its inputs

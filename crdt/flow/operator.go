@@ -7,9 +7,9 @@ import (
 )
 
 // This file has Operator, by which a host runs one node, and the layers below it. An engine decodes and encodes batches, and a
-// core has the operator's own logic. coreEngine is the engine of the operators that treat all ports alike; operator_perport.go
-// has the engine of the other operators. An engine sets broken while the application's functions run, so a panic leaves it set,
-// and later changes are refused.
+// core has the operator's own logic. coreEngine is the engine of the operators that treat all ports (inputs) alike;
+// operator_perport.go has the engine of the other operators. An engine sets broken while the application's functions run, so a
+// panic leaves it set, and later changes are refused.
 
 // ErrBroken reports that an operator, a gate or a network stopped in the middle of a change, so its contents may be inconsistent. A
 // function panicked (Panicked), or a node in the middle of the graph refused its input. Create a new one and give it its inputs

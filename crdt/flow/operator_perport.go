@@ -5,10 +5,10 @@ import (
 	"iter"
 )
 
-// This file is the engine of the operators that distinguish their ports: Join, Product, Intersection, DifferenceNonMonotone, and
-// folds over All. An Operator (operator.go) calls perPortEngine with encoded batches. The engine decodes them, passes them to the
-// operator's logic, which is a perPortCore, and encodes the result. The state of a perPortCore is its inputs. So replace and
-// restore feed a new perPortCore, and keep it only if there was no error.
+// This file is the engine of the operators that distinguish their ports (inputs): Join, Product, Intersection,
+// DifferenceNonMonotone, and folds over All. An Operator (operator.go) calls perPortEngine with encoded batches. The engine decodes
+// them, passes them to the operator's logic, which is a perPortCore, and encodes the result. The state of a perPortCore is its
+// inputs. So replace and restore feed a new perPortCore, and keep it only if there was no error.
 
 // perPortCore is the logic of an operator that distinguishes its ports, and works on decoded elements. Its output depends only on
 // the current inputs, and not on the order in which their changes arrived.

@@ -2,7 +2,7 @@ package flow
 
 import "iter"
 
-// Distinct returns the collection of the elements of in, each with weight 1 however many supports it has. Folds and joins do not
+// Distinct returns the collection of the elements of in, each with weight 1, whatever its weight in the input. Folds and joins do not
 // need it, because they count an element once. Use it if you read weights, or to stop changes of weight from propagating. A
 // change costs O(1). Distinct is the incremental distinct of "DBSP" (Budiu et al., VLDB 2023, section 4), which passes on only
 // the changes that make a weight positive, or no longer positive.
@@ -49,7 +49,7 @@ func (d *distinct) len() int     { return d.seen.positive }
 func (d *distinct) entries() int { return len(d.seen.byKey) }
 
 // Intersection returns the collection of the elements that are in both a and b, each with weight 1. An element that one side
-// removes leaves the output, however many supports it has on the other, and returns when that side adds it again. A change costs
+// removes leaves the output, whatever its weight on the other, and returns when that side adds it again. A change costs
 // O(1). In "DBSP" (Budiu et al., VLDB 2023, section 4) this is a join on the whole element. Here, as in DifferenceNonMonotone,
 // the operator holds both inputs with their weights and passes on only the changes that make an element enter or leave, which
 // needs no pairs.

@@ -32,8 +32,9 @@ func buildCooccurrence(group, item func(any) any, cmp func(a, b any) int, entry 
 	})
 }
 
-// cooccurrence is the core of CountTogether. Pairs take most of its memory, so it gives each item a number, and keeps the counts
-// in a map of plain integers. Here an item is what the application's function returns, not the type item.
+// cooccurrence is the core (the logic, see operator.go) of CountTogether. Pairs take most of its memory, so it gives each item a
+// number, and keeps the counts in a map of plain integers. Here an item is what the application's function returns, not the type
+// item.
 type cooccurrence struct {
 	group func(any) any
 	item  func(any) any

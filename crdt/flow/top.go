@@ -51,8 +51,8 @@ func buildTop(op string, by func(any) any, n int, cmp func(a, b any) int, entry 
 	})
 }
 
-// topBy is the core of TopBy, MaxBy and MinBy. With an unlimited n, it is also the core of OrderBy and StoreBy. Its output is the
-// top n elements of each group.
+// topBy is the core (the logic, see operator.go) of TopBy, MaxBy and MinBy. With an unlimited n, it is also the core of OrderBy and
+// StoreBy. Its output is the top n elements of each group.
 type topBy struct {
 	op      string // the operator's name, for messages
 	by      func(any) any

@@ -1,7 +1,8 @@
 package flow
 
 // tree is an ordered set: an AVL tree, so that every operation visits O(log n) nodes whatever the order of the insertions. The
-// comparison function is passed to each call and must always be the same.
+// comparison function is passed to each call and must always be the same. The parameter steps counts the visited nodes, for
+// Work.Steps.
 type tree struct {
 	root *treeNode
 	n    int

@@ -14,7 +14,7 @@ type weights struct {
 	positive int           // the number of elements that are in the collection
 	bound    weightBound
 
-	skipDistinct faults.Switch // in tests: addDistinct reports every change, as if there were no distinct
+	skipDistinct faults.Switch // in tests: addDistinct reports every change, even one that only alters a weight
 }
 
 // checkRange returns a *WeightError if the changes would take a weight out of range. In that case the caller must not apply them.

@@ -20,19 +20,20 @@ import (
 
 // Bind declares a process that keeps a set equal to the output of a node. The output is then stored and replicated like any
 // variable. Bind owns the set: it undoes what others write there. It costs O(change), and holds a copy of both the view and the
-// set on its silo. It never writes an older output of the node than it has written before, on any silo. While the node lacks
-// variables that are unreachable, the set keeps its last value.
+// set on its silo. It never writes an older output of the node than it has written before, on any silo. While some variables of the
+// node's sources are unreachable, the set keeps its last value.
 //
 // The set also keeps its last value while an operator has failed. In both cases the silo logs the error.
 func Bind[E comparable](name string, n flow.Node[E], dest variable.Var[*variable.SetHandle[E]]) Rule {
 	r := Process(name, func(ctx context.Context, t *Turn) error {
+		// Reads through c do not restart the process, and writes through it fail once the process has moved to another silo.
 		c := wire.NewPlace(t.engine.(wire.Fenced).Caller())
 		view := On(c, n)
 		view.requireComplete = true
 		return bind(ctx, view, dest.On(c))
 	})
 
-	r.kind.Stays = true
+	r.kind.Stays = true // the run lasts until the process moves to another silo
 	return r
 }
 

@@ -33,7 +33,7 @@ func (g *Group[K, E]) ID() wire.ID {
 	kind, _ := g.engine.Hosted(g.spec.Name)
 	codec, hosted := wire.NodeCodec[flow.Entry[K, E]](kind)
 	var key []byte
-	if hosted { // otherwise Follow reports the error
+	if hosted { // otherwise reading the group reports the error
 		key = wire.KeyOfEntry(codec.Append(nil, flow.Entry[K, E]{Key: g.key}))
 	}
 
@@ -99,7 +99,7 @@ func (g *Group[K, E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
 // GroupOf returns the key of the group of n that Config.AuthorizeRead is asked about. Pass it the hook's context. It returns
 // false if the whole view is read, or if the request is for something else.
 func GroupOf[K comparable, E any](ctx context.Context, n flow.Node[flow.Entry[K, E]]) (key K, ok bool) {
-	request := wire.AskedOf(ctx)
+	request := wire.AskedOf(ctx) // the request that is being authorized
 	if request == nil || request.Group == nil || request.View != n.Spec().Name {
 		return key, false
 	}

@@ -60,12 +60,14 @@ func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, family
 		fenced := t.engine.(wire.Fenced)
 		return enforce(ctx, fenced, amount, thresholdReader(threshold, t, k), func(c Crossing) error {
 			c.ID = fmt.Sprintf("%s/%s/%d", escape(name), escape(t.key), c.Number) + c.ID
+			// WithCause lets the action see the writes of the transactions that have committed. WithWork attaches the crossing, for
+			// CrossingOf.
 			actionCtx := wire.WithWork(wire.WithCause(ctx, 0), wire.Work{Crossing: wire.Crossing(c)})
 
 			return action(actionCtx, wire.NewCaller(fenced.Caller()), k)
 		})
 	})
-	r.kind.Acts = true
+	r.kind.Acts = true // runs have side effects outside of variables
 	return r
 }
 
@@ -107,7 +109,7 @@ func thresholdReader[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(c
 
 // enforce runs the action of a pending crossing. Then it records and runs the next crossing, if one is due. A crossing is pending
 // until its action has succeeded. The ID that act receives is only crossings.suffix: act prepends the name, the key and the
-// number.
+// number. fenced loads and saves the key's record. Its Finish is like Save, but the next Load repeats it if it has failed.
 func enforce(ctx context.Context, fenced wire.Fenced, amount uint64,
 	readThreshold func(context.Context) (thresholdReading, error), act func(Crossing) error,
 ) error {

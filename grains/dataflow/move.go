@@ -57,7 +57,7 @@ func Move[F variable.MoveSource[A], T variable.MoveTarget[B], A, B any](name str
 		return variable.NewCarrier(p, from.On(p), to.On(p), convert)
 	}}
 	r := Process(name, m.runContinuously)
-	r.kind.Stays = true
+	r.kind.Stays = true // the run lasts until the process moves to another silo
 	r.move = m
 
 	return r
@@ -78,6 +78,7 @@ func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], 
 	}}
 
 	r := ForEach(name, from, func(ctx context.Context, t *Turn, _ K) error { return m.runOnce(ctx, t) })
+	// Acts declares that runs have side effects, and Progress is the name under which their records are stored.
 	r.kind.Acts, r.kind.Progress, r.move = true, m.recordName(), m
 	return r
 }
@@ -114,9 +115,9 @@ func (m *move) runOnce(ctx context.Context, t *Turn) error {
 // error.
 func (m *move) runContinuously(ctx context.Context, t *Turn) error {
 	return m.run(ctx, t, func(p *progress) error {
-		// A wire.Tail makes the read a long poll: it waits some seconds for changes after the tail's position, and puts them into
-		// tail.Novelties. If the replica does not know the position, as on the first read, the read returns the state instead.
-		// missing is nil if the read has returned neither.
+		// A wire.Tail makes the read a long poll: it waits some seconds for changes after the tail's position, and puts their
+		// deltas into tail.Novelties. If the replica does not know the position, as on the first read, the read returns the state
+		// instead. missing is nil if the read has returned neither.
 		for tail := (wire.Tail{}); ; tail.Novelties = nil {
 			start := time.Now()
 			missing, err := p.readMissing(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &tail }), p.engine)

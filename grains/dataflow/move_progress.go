@@ -16,9 +16,9 @@ import (
 
 // This file has the stored progress of a move (move.go), which ensures that each change is transferred once. The record is a
 // set from package record. It contains the deltas of the old variable that were transferred, and one head entry, which identifies
-// the last step. The join of the deltas is a state that only grows. So reading a stale replica undoes nothing, and a change that
-// was transferred never looks new again. A list of the transferred elements would not be enough, because it cannot distinguish a
-// removal from a stale replica.
+// the last step. The join (merge) of the deltas is a state that only grows. So reading a stale replica undoes nothing, and a change
+// that was transferred never looks new again. A list of the transferred elements would not be enough, because it cannot distinguish
+// a removal from a stale replica.
 //
 // A step adds one delta, in a transaction that also makes the step's writes to the new variable. Writes with fixed timestamps,
 // which keep the time of the old variable's write, are made after the transaction instead, and are repeated until a second

@@ -53,7 +53,7 @@ func (g *Group[K, E]) Page(ctx context.Context, after string, size int) (page Pa
 		}
 	}
 
-	// With a query in its context, Follow creates no copy of the view, and stores the answer in q.
+	// With a query in its context, Follow does not subscribe to the view, but fetches one page and stores the answer in q.
 	q := &wire.Query{From: codec.Append(nil, from), After: after != "", Size: size}
 	if _, err := g.engine.Follow(wire.WithQuery(ctx, q), name); err != nil {
 		return page, err

@@ -36,9 +36,10 @@ import (
 // when it takes over the key. So it misses no change after a silo's death, a move of the key to another silo, or a restore.
 func TriggerEach[K comparable, H any](name string, family variable.Family[K, H], action func(ctx context.Context, c grains.Caller, k K) error) Rule {
 	r := ForEach(name, family, func(ctx context.Context, t *Turn, k K) error {
+		// WithCause lets the action see the writes of the transactions that have committed.
 		return trigger(ctx, t, wire.NewID(family.Name, t.key), func(c grains.Caller) error { return action(wire.WithCause(ctx, 0), c, k) })
 	})
-	r.kind.Acts = true
+	r.kind.Acts = true // runs have side effects outside of variables
 	return r
 }
 
@@ -98,7 +99,7 @@ func trigger(ctx context.Context, t *Turn, id wire.ID, act func(grains.Caller) e
 		return err
 	}
 
-	return silo.Finish(ctx, current.encode())
+	return silo.Finish(ctx, current.encode()) // saves the record; if that fails, the next Load repeats the save
 }
 
 // handled is the stored record of a trigger for one key. Its field numbers differ from those of crossings, so if a trigger

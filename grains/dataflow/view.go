@@ -66,7 +66,8 @@ type clusterGuard interface {
 	UntilBarred(ctx context.Context) (_ context.Context, done func())
 }
 
-// completeCopy is a copy of a view whose UseWhole fails while variables of its sources are unreachable.
+// completeCopy is a copy of a view. Its UseWhole gives access to the elements, but fails while variables of its sources are
+// unreachable.
 type completeCopy interface {
 	UseWhole(use func(materialized any)) error
 }
@@ -118,7 +119,7 @@ func (v *View[E]) Len(ctx context.Context) (n int, err error) {
 
 // Frontier returns the frontier that records which updates of its sources the view contains.
 func (v *View[E]) Frontier(ctx context.Context) (Frontier, error) {
-	f, err := v.engine.Follow(ctx, v.name)
+	f, err := v.engine.Follow(ctx, v.name) // returns this node's copy of the view
 	if err != nil {
 		return Frontier{}, err
 	}

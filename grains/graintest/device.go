@@ -173,11 +173,11 @@ func (d *Device) dial(_ context.Context, url string) (session.Conn, error) {
 	switch {
 	case d.disconnected:
 		return nil, errDisconnected
-	case m.reachable == nil:
+	case m.dialTarget == nil:
 		return nil, errSiloDown
 	}
 
-	d.conn = &lossyConn{Conn: m.reachable.EdgePipeWith(d.authenticator()), losesAnswers: &d.losesAnswers}
+	d.conn = &lossyConn{Conn: m.dialTarget.EdgePipeWith(d.authenticator()), losesAnswers: &d.losesAnswers}
 	d.peer = m
 	return d.conn, nil
 }
@@ -225,7 +225,7 @@ func (c *Cluster) disconnectDevices(m *member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	m.reachable = nil
+	m.dialTarget = nil
 	for _, d := range c.devices {
 		if d.peer == m {
 			d.closeConn()

@@ -28,7 +28,7 @@ func (c *Cluster) Partition(side ...int) {
 
 // Drop drops all messages from one silo to another, until Heal. The other direction and the cluster's Raft logs are not affected.
 func (c *Cluster) Drop(from, to int) {
-	c.network.Wake()
+	c.network.Wake() // keeps the silos from skipping their periodic work during Advance
 	c.setDrop(c.addr(from), c.addr(to), Drops, true)
 }
 

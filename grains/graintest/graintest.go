@@ -45,7 +45,7 @@ type Cluster struct {
 	kinds   []grains.Kind
 	claims  func(principal string) grains.Claims // may be nil
 
-	mu       sync.Mutex // guards devices, their connections, member.reachable and operator
+	mu       sync.Mutex // guards devices, their connections, member.dialTarget and operator
 	devices  []*Device
 	operator *cluster.Operator // nil until a test asks for it
 
@@ -57,8 +57,8 @@ type Cluster struct {
 type member struct {
 	config silo.Config
 	silo   *silo.Silo // nil while the silo is down
-	// reachable is the silo as devices see it. It is separate from silo because devices dial from their own goroutines.
-	reachable *silo.Silo
+	// dialTarget is the silo as devices see it. It is separate from silo because devices dial from their own goroutines.
+	dialTarget *silo.Silo
 }
 
 // timeout bounds every step, so that a cluster that hangs fails its test.
@@ -242,7 +242,7 @@ func (c *Cluster) start(m *member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	m.reachable = s
+	m.dialTarget = s
 }
 
 // maxVoters is the maximum number of Raft voters. The number of voters is odd, unless it is two.
@@ -367,7 +367,7 @@ func (c *Cluster) Stop(ctx context.Context, i int) error {
 		return fmt.Errorf("silo %d is down already", i)
 	}
 
-	c.network.Wake()
+	c.network.Wake() // keeps the silos from skipping their periodic work during Advance
 	defer func() { m.silo = nil }()
 	defer c.disconnectDevices(m)
 

@@ -50,7 +50,7 @@ func StartRegions(t testing.TB, config Config, names ...string) *Regions {
 	require.Len(t, addresses, len(names), "each region needs a name of its own")
 	for _, name := range names {
 		region := &silo.Region{Name: name, Addresses: addresses, Secrets: []string{secret}, Transport: regionTransport{r, name}}
-		c := startOn(t, config, network.Another(), region, nil)
+		c := startOn(t, config, network.Another(), region, nil) // a separate network with the same clock
 		r.mu.Lock()
 		r.clusters[name] = c
 		r.mu.Unlock()
@@ -73,7 +73,7 @@ func (r *Regions) Region(name string) *Cluster {
 func (r *Regions) Cut(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
-		r.Region(name).network.Wake()
+		r.Region(name).network.Wake() // keeps the silos from skipping their periodic work during Advance
 	}
 
 	r.mu.Lock()
@@ -111,7 +111,7 @@ func (r *Regions) route(from, to string) (*silo.Silo, context.Context) {
 
 	for range c.silos {
 		r.requests++
-		if s := c.silos[r.requests%len(c.silos)].reachable; s != nil {
+		if s := c.silos[r.requests%len(c.silos)].dialTarget; s != nil {
 			return s, r.links
 		}
 	}

@@ -35,6 +35,7 @@ func (e exploration) runForCommand(t *testing.T, request string, seeds int) {
 
 	var found *failedSeed
 	replay.Test(t, seed, func(inner *testing.T) {
+		// Preempt goroutines at random, on average once per 20, 200 or 2,000 steps, or never.
 		replay.Preempt(oneOf(0, 20, 200, 2000), 0)
 		found = e.runSeed(inner, t, seed, newDisks(inner))
 	})

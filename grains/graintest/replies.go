@@ -31,7 +31,7 @@ func (d *faultInjector) loseReplies(r *rand.Rand, stop <-chan struct{}) {
 		}
 
 		d.record("%s %s are lost", repliesTo, name)
-		d.network.Wake()
+		d.network.Wake() // keeps the silos from skipping their periodic work during Advance
 		d.withEachCallee(caller, func(callee string) { d.setDrop(callee, caller, LostReplies, true) })
 
 		sleepUpTo(r, maxReplyLoss, stop)

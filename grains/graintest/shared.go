@@ -18,6 +18,7 @@ func asShared(kinds []grains.Kind) []grains.Kind {
 	kinds = slices.Clone(kinds)
 	isQuery := func(imported *wire.Schema) bool { return imported.Package == queryPackage }
 	for i, k := range kinds {
+		// Described reports whether a kind has a schema, and Table returns that schema.
 		if k.Node() != nil && k.Described() && !slices.ContainsFunc(k.Table().Imports, isQuery) {
 			wire.WithSchema(new(wire.Schema), kinds[i:i+1])
 		}

@@ -33,7 +33,7 @@ func (c *Cluster) UpgradeWith(config Config, silos ...int) {
 		stopped = append(stopped, c.silos[i])
 	}
 
-	c.network.Wake()
+	c.network.Wake() // keeps the silos from skipping their periodic work during Advance
 	c.startTogether(stopped)
 	c.Settle()
 }

@@ -79,7 +79,7 @@ var Opaque = crdt.Codec[string]{
 	Decode: func(b []byte) (string, error) { return string(b), nil },
 }
 
-// Sum returns one batch that has the same effect as applying the batches in order.
+// Sum returns one batch (an encoded list of weighted elements) that has the same effect as applying the batches in order.
 func Sum(batches [][]byte) ([]byte, error) {
 	batches = slices.DeleteFunc(batches, func(b []byte) bool { return len(b) == 0 })
 	if len(batches) <= 1 {

@@ -107,6 +107,8 @@ func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, che
 		}
 
 		var waitErr error
+		// In a grain method that returns an iterator, AwaitNext lets other calls run during the wait. leaving is closed when the
+		// grain is about to leave its silo.
 		wire.AwaitNext(ctx, func(leaving <-chan struct{}) bool {
 			select {
 			case <-ctx.Done():

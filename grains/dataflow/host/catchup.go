@@ -11,18 +11,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A job may have run on another silo before. This file makes the job continue where that silo left off, as far as variables are
-// concerned (refresh.go does the same for views). Each read and write carries the job's grant, so replicas reject the previous
-// silo's writes that arrive after the job has moved. The job's first use of a variable also asks the replica to catch up with the
-// other replicas. The job therefore reads at least what the previous silo has read, and its writes replace the writes of that
-// silo. Package variable/host implements the replica's side.
+// A job (one key of a process) may have run on another silo before. This file makes the job continue where that silo left off, as
+// far as variables are concerned (refresh.go does the same for views). Each read and write carries the job's grant (its slot and
+// fencing token), so replicas reject the previous silo's writes that arrive after the job has moved. The job's first use of a
+// variable also asks the replica to catch up with the other replicas. The job therefore reads at least what the previous silo has
+// read, and its writes replace the writes of that silo. Package variable/host implements the replica's side.
 //
 // The replica that serves a job can change too. If the job has written the variable, the new replica catches up in the same way.
 // Otherwise the job could miss its own write, and its next write would not replace the missed write.
 
 const (
 	// takeoverTime is how long after the move of a slot its jobs catch up with all live replicas. After that a majority suffices,
-	// so that one broken connection does not stop a process. By then each replica with a lease knows the new token, and
+	// so that one broken connection does not stop a process. By then each replica with a lease knows the new fencing token, and
 	// replication has delivered what the previous silo had read.
 	takeoverTime = 30 * time.Second
 	// takeoverLeases extends takeoverTime in a cluster with long leases.
@@ -190,7 +190,7 @@ func (t *runEngine) access(ctx context.Context, subject catchUpSubject, do func(
 
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) {
 		c.Process = process
-		c.Followed = true
+		c.Followed = true // a read must include every change that this silo's watchers were notified of
 	})
 
 	var err error
@@ -225,8 +225,8 @@ func (t *runEngine) access(ctx context.Context, subject catchUpSubject, do func(
 // errMoved aborts a run that is about to wait for a catch-up although its job has moved.
 var errMoved = errors.New("the process has moved to another silo")
 
-// waitInterruptibly calls read, which may wait for other silos. If the slot is sealed during that time, the run is cancelled
-// immediately, because the slot's grains would otherwise have to wait for it too.
+// waitInterruptibly calls read, which may wait for other silos. If the slot is sealed (closed to new runs before a move) during
+// that time, the run is cancelled immediately, because the slot's grains would otherwise have to wait for it too.
 func (t *runEngine) waitInterruptibly(read func() error) error {
 	s := t.scheduler
 	j := t.job
@@ -250,7 +250,7 @@ func (t *runEngine) waitInterruptibly(read func() error) error {
 	return read()
 }
 
-// read reads a variable that this silo follows. The result includes the change that triggered the run.
+// read reads a variable of which this silo keeps an up-to-date copy. The result includes the change that triggered the run.
 func (t *runEngine) read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 	return t.access(ctx, catchUpSubject{variable: variable}, func(ctx context.Context) error { return t.engine.Read(ctx, variable, use) })
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Most jobs read the variables of their own key. Once many jobs have caught up individually (catchup.go), the silo catches up in
-// bulk: in the background, it fetches what the other silos have of all such variables of a family. Its copies then include what
-// the previous owners of these jobs have read, and every read includes the local copy. The remaining jobs, and the jobs of new
-// keys, can therefore read without catching up.
+// A job is one key of a process, and most jobs read the variables of their own key. Once many jobs have caught up individually
+// (catchup.go), the silo catches up in bulk: in the background, it fetches what the other silos have of all such variables of a
+// family. Its copies then include what the previous owners of these jobs have read, and every read includes the local copy. The
+// remaining jobs, and the jobs of new keys, can therefore read without catching up.
 
 // bulkCatchUp is the state of the bulk catch-up of one process with one family. The scheduler's lock guards it.
 type bulkCatchUp struct {
@@ -59,7 +59,7 @@ func (s *scheduler) copySuffices(j *job, variable wire.ID) bool {
 }
 
 func (s *scheduler) catchUpInBulk(p *process, family string, bulk *bulkCatchUp) {
-	table := s.host.config.Standing().Table()
+	table := s.host.config.Standing().Table() // the current membership
 	succeeded := s.gatherOwnKeys(p, family, table)
 
 	s.mu.Lock()

@@ -12,7 +12,7 @@ import (
 // cluster and creates a new Host, so that its readers are not interrupted.
 type Copies struct {
 	stopped <-chan struct{}
-	feeder  atomic.Pointer[Follower] // the Follower whose subscriptions keep the copies up to date
+	feeder  atomic.Pointer[Follower] // the Follower (follow.go) whose subscriptions keep the copies up to date
 
 	mu  sync.Mutex
 	all map[string]*outputCopy // by the name of the graph's node

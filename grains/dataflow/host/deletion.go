@@ -11,14 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file handles the deletion of a variable. The ingress removes the variable's elements from the views, and each process of
-// the variable's key is finalized: in a last run (runEngine.finalize) it removes the elements that it has assigned, and deletes its
-// records. The record of its outputs is deleted last, which signals to all silos that the process has finished. After a crash,
-// that record still exists and contains the key, so the scheduler retries (finalizeIfDeleted). For a process with an action
-// (ProcessKind.Acts), a silo finds the other records of the process and repeats the deletion.
+// This file handles the deletion of a variable. The ingress (the running instance of the variable's source) removes the variable's
+// elements from the views, and each process of the variable's key is finalized: in a last run (runEngine.finalize) it removes the
+// elements that it has assigned, and deletes its records. The record of its outputs, which lists those elements, is deleted last,
+// which signals to all silos that the process has finished. After a crash, that record still exists and contains the key, so the
+// scheduler retries (finalizeIfDeleted). For a process with an action (ProcessKind.Acts), a silo finds the other records of the
+// process and repeats the deletion.
 //
-// A variable that a process writes to may be deleted too. Then the job runs again, and drops that variable's entries from
-// its record (forgetDeleted).
+// A variable that a process writes to may be deleted too. Then the job (one key of that process) runs again, and drops that
+// variable's entries from its record (forgetDeleted).
 
 func (h *Host) isDeleted(id wire.ID) bool { return h.config.IsDeleted != nil && h.config.IsDeleted(id) }
 
@@ -54,7 +55,7 @@ func (s *operatorInstance) dropKey(key string) (batch []byte) {
 }
 
 // RecordsOf returns the records that the processes of a variable's key delete when they are finalized: the IDs of variables, and
-// the IDs under which the durable states of actions are stored (see runEngine.owner).
+// the IDs under which the durable states of actions are stored (see runEngine.stateOwner).
 func (h *Host) RecordsOf(id wire.ID) (variables, owners []wire.ID) {
 	for _, p := range h.scheduler.processesOf[id.Kind()] {
 		variables = append(variables, p.records(id.Key())...)
@@ -132,7 +133,7 @@ func (t *runEngine) finalize(ctx context.Context) error {
 
 	entries, err := record.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = wire.Majority }), t.engine, p.name, key)
 	if err == nil {
-		err = record.TakeBack(ctx, t, entries)
+		err = record.TakeBack(ctx, t, entries) // removes the recorded elements from their sets
 	} else if t.scheduler.host.config.CheckID(wire.NewID(record.Name, record.Key(p.name, key))) != nil {
 		err = nil // the key is too long to have a record
 	}
@@ -140,13 +141,13 @@ func (t *runEngine) finalize(ctx context.Context) error {
 	if err == nil && p.kind.Acts {
 		// Clear the durable record of the action (run_engine_fenced.go), if there is one.
 		_, err = t.Load(ctx)
-		if err == nil && t.version != "" {
+		if err == nil && t.recordVersion != "" {
 			err = t.Save(ctx, nil)
 		}
 	}
 
 	for i := 0; i < len(records) && err == nil; i++ {
-		err = fenced{t.engine, t}.DeleteVariable(ctx, records[i])
+		err = fencedEngine{t.engine, t}.DeleteVariable(ctx, records[i])
 	}
 
 	return err
@@ -160,6 +161,7 @@ func (t *runEngine) IsDeleted(variable wire.ID) bool { return t.scheduler.host.i
 func (t *runEngine) forgetDeleted(ctx context.Context) (err error) {
 	s := t.scheduler
 	j := t.job
+	// Processes with side effects (Acts) and long-running processes (Stays) are skipped.
 	if j.process.kind.Acts || j.process.kind.Stays || s.host.config.IsDeleted == nil {
 		return nil
 	}
@@ -206,7 +208,7 @@ func (t *runEngine) forgetDeleted(ctx context.Context) (err error) {
 }
 
 // DeleteVariable implements wire.VariableDeleter.
-func (f fenced) DeleteVariable(ctx context.Context, variable wire.ID) error {
+func (f fencedEngine) DeleteVariable(ctx context.Context, variable wire.ID) error {
 	if err := f.run.checkGrant(); err != nil {
 		return err
 	}
@@ -214,6 +216,6 @@ func (f fenced) DeleteVariable(ctx context.Context, variable wire.ID) error {
 }
 
 // KeysToDelete implements wire.VariableDeleter.
-func (f fenced) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, error) {
+func (f fencedEngine) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, error) {
 	return wire.KeysToDelete(ctx, f.engine, prefix)
 }

@@ -8,9 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps a copy up to date during a partition. A copy normally follows the primary instance of its node. While that
-// instance is unreachable, and if every silo holds the sources, the copy follows a local instance instead. The subscription to the
-// primary instance stays open, but only its frontier is kept. The copy switches back at a moment when both frontiers have the same
+// This file keeps a copy up to date during a partition. A copy normally follows the primary instance of its operator, the one that
+// the whole cluster uses. While that instance is unreachable, and if every silo holds the sources, the copy follows a local
+// instance instead, which computes the output from one silo's replicas. The subscription to the primary instance stays open, but
+// only its frontier (its progress, see frontier.go) is kept. The copy switches back at a moment when both frontiers have the same
 // hash. Both outputs are equal then, so readers see nothing twice and miss nothing.
 
 // fallback decides which of two subscriptions feeds a copy. outputCopy.switching guards it.
@@ -25,7 +26,8 @@ type fallback struct {
 	primaryFailure, localFailure *wire.OperatorError
 }
 
-// fallbackSink is the sink of either the subscription to the local instance or the subscription to the primary instance.
+// fallbackSink is the sink (the consumer) of either the subscription to the local instance or the subscription to the primary
+// instance.
 type fallbackSink struct {
 	*fallback
 	lifetime context.Context // ends when the sink's subscription is closed
@@ -47,7 +49,7 @@ func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 
 	f.tasks.TryGo(func() {
 		for b.updateLocalSubscription(ctx, f); backoff.Sleep(ctx, f.timing.heartbeat); {
-			f.messenger.views.Lull.Await(ctx.Done())
+			f.messenger.views.Lull.Await(ctx.Done()) // blocks while a test skips idle time
 			b.updateLocalSubscription(ctx, f)
 		}
 	})

@@ -16,9 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file implements the reading side of dataflow, which silos and clients share. A reader calls Follower.Follow. The first
-// call for a node creates an outputCopy, and opens a subscription that feeds it. The Follower owns all subscriptions of its silo or
-// client, including those of operators' inputs, and routes each notification to its subscription. A Host embeds a Follower.
+// This file implements the reading side of dataflow, which silos and clients share. A reader calls Follower.Follow. The first call
+// for a node of the graph creates an outputCopy, and opens a subscription that feeds it. The Follower owns all subscriptions of its
+// silo or client, including those of operators' inputs, and routes each notification to its subscription. A Host embeds a Follower.
 
 // FollowerConfig configures the Follower of a client.
 type FollowerConfig struct {

@@ -10,10 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Frontiers describe the progress of an output. Each ingress numbers the updates that it ingests, and each snapshot and change
-// carries the numbers of all its sources. Two numbers can be compared only if they are from the same incarnation of an ingress.
-// This file merges the frontiers of an operator's inputs, and reduces frontiers to one value in three ways: position for session
-// tokens, hash for comparing the outputs of two instances, and combined for applications.
+// Frontiers describe the progress of an output. Each ingress (the running instance of a source) numbers the updates that it
+// ingests, and each snapshot and change carries the numbers of all its sources. Two numbers can be compared only if they are from
+// the same incarnation (start) of an ingress. This file merges the frontiers of an operator's inputs, and reduces frontiers to one
+// value in three ways: position for session tokens, hash for comparing the outputs of two instances, and combined for applications.
 
 // frontiers records, for each source, which of its updates an output contains.
 type frontiers map[string]frontier

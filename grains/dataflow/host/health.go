@@ -11,7 +11,7 @@ import (
 )
 
 // This file tracks failures in dataflow, and reports them as health warnings for the silo's status (Host.Examine). It also
-// maintains Host.broken, the instances that have failed: Host.tick calls maintainBroken, which restarts or forgets them.
+// maintains Host.broken, the operator instances that have failed: Host.tick calls maintainBroken, which restarts or forgets them.
 
 // Examine reports health warnings for the operators, sources, copies and processes that are failing on this silo. It does not
 // wait for any operator.
@@ -68,8 +68,8 @@ func isClosed(c chan struct{}) bool {
 	}
 }
 
-// shouldReport reports whether this silo should still report a failure: either the instance is still placed here, or it is a
-// local instance that failed recently. A local instance is restarted only by its readers.
+// shouldReport reports whether this silo should still report a failure: either the instance is still placed here, or it is a local
+// instance (see fallback.go) that failed recently. A local instance is restarted only by its readers.
 func (h *Host) shouldReport(name string, b brokenNode) bool {
 	if parseInstanceID(name).local {
 		return time.Since(b.retryAt) < h.timing.expire

@@ -85,7 +85,7 @@ type Config struct {
 	// Indexes feeds the sources that are grain states, and Records stores the progress of invariants.
 	Indexes Indexes
 	Records state.Provider
-	// OnDemand reports whether a paginated node runs only while it is queried. Its result may change. It may be nil.
+	// OnDemand reports whether a paginated node (flow.OrderBy) runs only while it is queried. Its result may change. It may be nil.
 	OnDemand func(node string) bool
 	// Unready returns an error if a node's pages cannot be served yet. It may be nil.
 	Unready func(node string) error
@@ -250,12 +250,12 @@ func (h *Host) tick() {
 	defer t.Stop()
 
 	for {
-		h.config.Views.Lull.Await(h.lifetime.Done())
+		h.config.Views.Lull.Await(h.lifetime.Done()) // blocks while a test skips idle time
 		select {
 		case <-h.lifetime.Done():
 			return
 		case <-t.C:
-			backoff.Align(t, h.timing.tick)
+			backoff.Align(t, h.timing.tick) // so that the silo's periodic loops wake together
 		}
 
 		for _, node := range h.plan.paginated {
@@ -372,8 +372,8 @@ func (h *Host) checkOwner(name string) error {
 	return err
 }
 
-// findRunning returns the instance that a message is addressed to, or nil if it does not run here. Relays are distinguished by
-// their incarnation.
+// findRunning returns the instance that a message is addressed to, or nil if it does not run here. Relays (see other_build.go) are
+// distinguished by their incarnation.
 func (h *Host) findRunning(m *message) *operatorInstance {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()

@@ -10,9 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The source of an index is the stored states of one kind of grain, not variables. This file contains the two parts that its
-// ingress needs (see ingress.go): indexOrigin reads the states through Config.Indexes, and indexFeed turns each state into one
-// row of the output.
+// The source of an index (//grain:indexed) is the stored states of one kind of grain, not variables. This file contains the two
+// parts that the source's running instance, its ingress, needs (see ingress.go): indexOrigin reads the states through
+// Config.Indexes, and indexFeed turns each state into one row of the output.
 
 // Indexes gives access to the committed grain states that this silo has. A nil state means that the state was cleared.
 type Indexes interface {

@@ -17,10 +17,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// An ingress is the instance of a source. Its origin, which is either variables or an index, puts each change into a queue. One
-// goroutine (runIngress) takes the changes from the queue, joins them into a flow.Feed under the instance's lock, and publishes
-// the resulting batches. The first output is delayed until the data of the other silos has arrived. If some data stays
-// unreachable, the output starts as partial: see partial.go.
+// An ingress is the running instance of a source of the graph. Its origin, which is either variables or an index, puts each change
+// into a queue. One goroutine (runIngress) takes the changes from the queue, joins (merges) them into a flow.Feed under the
+// instance's lock, and publishes the resulting batches. The first output is delayed until the data of the other silos has arrived.
+// If some data stays unreachable, the output starts as partial: see partial.go.
 
 // changeQueue holds the changes of a source that its ingress has not taken yet. Adding a change never waits for the ingress.
 type changeQueue struct {

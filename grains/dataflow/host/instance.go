@@ -27,7 +27,7 @@ type operatorInstance struct {
 	node       flow.NodeInfo
 	instanceID instanceID
 	key        string  // the key in Host.instances
-	relay      *target // the target that a relay forwards for readers of another build; nil if this is not a relay
+	relay      *target // the instance of another build whose output this one only forwards (other_build.go), or nil
 	mailbox    *mailbox
 	startedAt  time.Time
 	lifetime   context.Context
@@ -133,8 +133,8 @@ func (s *operatorInstance) anyPending() bool {
 	return slices.ContainsFunc(s.ports, func(p port) bool { return p.pending != nil })
 }
 
-// frontier returns the frontiers of the output. With several inputs it adds the instance's own position, whose history changes
-// whenever an input regresses.
+// frontier returns the frontiers of the output (frontier.go defines frontiers, positions and histories). With several inputs it
+// adds the instance's own position, whose history changes whenever an input regresses.
 func (s *operatorInstance) frontier() frontiers {
 	inputs := make([]frontiers, len(s.ports))
 
@@ -412,7 +412,7 @@ func (s *operatorInstance) tickAndUnlock(now time.Time) (idle bool) {
 
 	s.out.tick(now)
 
-	// A paginated node keeps running without subscribers, as long as it is placed here.
+	// A paginated node (flow.OrderBy) keeps running without subscribers, as long as it is placed here.
 	alwaysOn := s.node.Op == flow.OpOrderBy && !s.instanceID.local && !s.host.onDemand(s.node.Name)
 	if len(s.out.subscribers) > 0 || s.queries.Load() > 0 || alwaysOn && s.host.placedHere(s.key) != 0 {
 		s.lastUsed = now

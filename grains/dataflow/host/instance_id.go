@@ -12,9 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file determines which instances a graph has. Most nodes have one. A split family has one per part, and so do the map,
-// flat-map and filter operators downstream of it. Readers of such a node use one more instance, which merges the parts. A node
-// whose sources are on every silo may also have local instances. Silos and clients compute the plan from their own kinds.
+// This file determines which operator instances a graph has. Most nodes have one. A split family (variable.Split) has one per part,
+// and so do the map, flat-map and filter operators downstream of it. Readers of such a node use one more instance, which merges the
+// parts. A node whose sources are on every silo may also have local instances, for use during a partition (fallback.go). Silos and
+// clients compute the plan from their own kinds.
 
 // instanceID identifies an instance. Most nodes have one instance, whose name is the node's name.
 type instanceID struct {
@@ -57,7 +58,7 @@ type plan struct {
 	keyed           map[string]bool // whether a node could be split
 	parts           map[string]int  // the number of parts of each split node: a family, and the element-wise operators downstream of it
 	fullyReplicated map[string]bool // every silo holds all sources of the node
-	paginated       []string        // paginated nodes, which run without a subscriber
+	paginated       []string        // the flow.OrderBy nodes, which run without a subscriber
 }
 
 func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {

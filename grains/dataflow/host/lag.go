@@ -2,7 +2,8 @@ package host
 
 import "time"
 
-// Operators returns how many instances of each operator run on this silo. Sources do not count.
+// Operators returns how many instances of each operator run on this silo. Sources do not count, and neither do relays, which only
+// forward the output of another build.
 func (h *Host) Operators() map[string]int {
 	h.instancesMu.Lock()
 	defer h.instancesMu.Unlock()
@@ -17,8 +18,8 @@ func (h *Host) Operators() map[string]int {
 	return counts
 }
 
-// Lags returns, for each output that is followed here, how long ago its slowest subscription was last known to be up to date. In a
-// healthy cluster, this is the time since the last heartbeat: half a second at most.
+// Lags returns, for each output that this silo or client subscribes to, how long ago its slowest subscription was last known to be
+// up to date. In a healthy cluster, this is the time since the last heartbeat: half a second at most.
 func (f *Follower) Lags() map[string]time.Duration {
 	lags := map[string]time.Duration{}
 	now := f.messenger.now().UnixNano()

@@ -2,8 +2,8 @@ package host
 
 import "sync/atomic"
 
-// maxMailboxBytes limits the size of the messages that wait for one instance. Further messages are dropped, and the subscription
-// detects the gap later.
+// maxMailboxBytes limits the size of the messages that wait for one operator instance. Further messages are dropped, and the
+// subscription detects the gap later.
 const maxMailboxBytes = 64 << 20
 
 // mailbox queues the messages for an instance, so that a slow operator does not delay other operators.

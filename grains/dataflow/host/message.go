@@ -38,7 +38,7 @@ type message struct {
 	Type         uint64     `pb:"1"`
 	Node         string     `pb:"2"`
 	Subscription uint64     `pb:"3"` // chosen by the subscriber; encoded last, so that it can be appended to the rest
-	Incarnation  uint64     `pb:"4"` // the incarnation of the instance
+	Incarnation  uint64     `pb:"4"` // identifies one start of the instance
 	From         uint64     `pb:"5"` // From and To are sequence numbers of the instance; a snapshot is at To
 	To           uint64     `pb:"6"`
 	Frontier     frontiers  `pb:"7,put=.append,add=decodeFrontier,limit=fewSources+len(b)/sourceBytes+1,type=[]SourceFrontier"`
@@ -56,7 +56,7 @@ type message struct {
 	// Cut is set if an instance from which the output is computed is unreachable.
 	Cut     bool     `pb:"17"`
 	Entries [][]byte `pb:"18,roomy"`
-	// Role is the role in which a request addresses the silo.
+	// Role states whether a request addresses the silo as the owner of the instance's slot, or as a substitute (placement.go).
 	Role role `pb:"20"`
 	// Lacks is set in answerRefused if the silo's build does not have the instance.
 	Lacks bool `pb:"21"`

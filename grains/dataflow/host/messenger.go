@@ -25,7 +25,7 @@ type Transport interface {
 
 // timing holds the periods and timeouts of this package. Only tests change them.
 type timing struct {
-	coalesce          time.Duration // how long a busy ingress collects changes
+	coalesce          time.Duration // how long a busy source collects changes
 	tick              time.Duration // interval between checks for due work
 	heartbeat         time.Duration // interval between heartbeats, and between the keepalives of subscribers
 	inactivityTimeout time.Duration // time without a message after which a subscription resubscribes
@@ -60,7 +60,7 @@ type messenger struct {
 // localQueueSize is the capacity of the queue of notifications that a silo sends to itself.
 const localQueueSize = 4096
 
-// now reads the clock by which inactivity is measured.
+// now reads the clock by which inactivity is measured. It stands still while a test skips idle time.
 func (p *messenger) now() time.Time { return p.views.Lull.Now() }
 
 // selfAddr returns this silo's address, or "" for a client.
@@ -94,7 +94,8 @@ func (p *messenger) isRemovedSilo(addr string) bool {
 	return found && p.views.WasRemoved(member.ID)
 }
 
-// call sends a request to the instance at a location. It returns errOtherBuild if the silo's build turns out to lack the instance.
+// call sends a request to the operator instance at a location. It returns errOtherBuild if the silo's build turns out to lack the
+// instance.
 func (p *messenger) call(ctx context.Context, dest location, request message) (*message, error) {
 	m := dest.address(request)
 	var b []byte

@@ -13,9 +13,9 @@ import (
 
 // This file serves readers whose build differs from this silo's build, and that cannot contact a silo with their
 // own build. A reader with a session, such as a device, is connected to only one silo. A reader of an older release, one whose
-// requests carry no role (placement.go), asks only the owner of the instance's slot. The silo that they ask therefore follows the
-// instance on their behalf, and forwards its elements as bytes: through a copy that no other reader shares for a session
-// (followOtherBuild), and through a relay for an older reader (answerOlderRelease).
+// requests carry no role (placement.go), asks only the owner of the instance's slot. The silo that they ask therefore subscribes to
+// the instance on their behalf, and forwards its elements as bytes: through a copy that no other reader shares for a session
+// (followOtherBuild), and for an older reader through a relay, an instance that only passes its input on (answerOlderRelease).
 
 // followOtherBuild is Follow for a reader of another build. The copy is private to the caller, and ends with ctx.
 func (f *Follower) followOtherBuild(ctx context.Context, t target) (wire.Followed, error) {

@@ -28,7 +28,7 @@ type outputCopy struct {
 	onChange          func()        // called after each change, without the lock
 
 	switching     sync.Mutex // locked before mu; see fallback.go
-	local         bool       // a local instance feeds the copy
+	local         bool       // a local instance (fallback.go) feeds the copy
 	subscriptions *fallback  // the subscriptions that currently feed the copy
 
 	refresher refresher
@@ -36,7 +36,7 @@ type outputCopy struct {
 	mu               sync.RWMutex
 	copy             wire.Materialized
 	frontier         frontiers
-	earlierPositions []wire.Frontier     // positions in other histories that the copy is known to contain; see advance
+	earlierPositions []wire.Frontier     // positions in other histories (frontier.go) that the copy is known to contain; see advance
 	subscribeErr     error               // the result of the last attempt to subscribe; explains why there is no first snapshot yet
 	failure          *wire.OperatorError // an operator that the output depends on has failed
 	buildErr         *wire.BuildError    // set while no silo has the build of the copy
@@ -72,7 +72,7 @@ func (f *outputCopy) replace(batches [][]byte, next frontiers, restarted bool) e
 	added, removed, err := f.copy.Replace(batches)
 	first := false
 	if err == nil {
-		// If an ingress has another incarnation, a source has started again, even if the instance that feeds the copy has
+		// If the field Ingress differs, a source has started again, even if the instance that feeds the copy has
 		// not.
 		restarted = restarted || f.frontier.combined().Ingress != next.combined().Ingress
 		f.advance(next)

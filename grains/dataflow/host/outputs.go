@@ -11,9 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file implements wire.Recorder on a runEngine. The job's record lists the elements that the process has put into sets, so that
-// its next run, on any silo, writes only the difference. The record and a set are two variables, and a silo may crash between the
-// writes to them. So the record is an intent log. A set's Assign (package variable) reads it with Outputs, and then:
+// This file implements wire.Recorder on a runEngine. A job is one key of a process. Its record lists the elements that the process
+// has put into sets, so that its next run, on any silo, writes only the difference. The record and a set are two variables, and a
+// silo may crash between the writes to them. So the record is an intent log. A set's Assign (package variable) reads it with
+// Outputs, and then:
 //
 //  1. calls RecordOutputs with the elements that it will add (Begun) and remove (Doubted). Both become uncertain: the set
 //     may or may not hold them;

@@ -12,10 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file decides when an uncertain entry may be removed from the record of a job. An entry is uncertain while it is unknown
-// whether a set holds its element: either an addition was started, or the process has removed the element (see outputs.go). While
-// the entry exists, each run that does not want the element removes it again if it reappears. Without the entry, a late addition
-// would remain forever.
+// This file decides when an uncertain entry may be removed from the record of a job (one key of a process). An entry is uncertain
+// while it is unknown whether a set holds its element: either an addition was started, or the process has removed the element (see
+// outputs.go). While the entry exists, each run that does not want the element removes it again if it reappears. Without the entry,
+// a late addition would remain forever.
 //
 // A set's Assign calls these methods, on the goroutine of the run:
 //

@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file decides whether a source is complete or partial. An ingress that starts while all replicas of some variables may be
-// down starts with the other variables, and marks its frontier as partial. It becomes complete when the rest has arrived
-// (watchCompletion). Ordinary readers may read a partial view. Processes may not (UseWhole), because they would persist results
-// in which the missing elements count as removed.
+// This file decides whether a source is complete or partial. An ingress (the running instance of a source) that starts while all
+// replicas of some variables may be down starts with the other variables, and marks its frontier as partial. It becomes complete
+// when the rest has arrived (watchCompletion). Ordinary readers may read a partial view. Processes may not (UseWhole), because they
+// would persist results in which the missing elements count as removed.
 //
 // reachable decides from the membership alone. Variables are placed on the silos that view.Table.Keepers returns: those that are
 // active or leaving, and those that are still Raft voters. A silo that dies drops out of this list when it loses its vote. Its
@@ -129,7 +129,7 @@ func (r variableOrigin) awaitComplete(ctx context.Context) bool {
 	}
 
 	for backoff.Sleep(ctx, r.host.timing.heartbeat) {
-		r.host.config.Views.Lull.Await(ctx.Done())
+		r.host.config.Views.Lull.Await(ctx.Done()) // blocks while a test skips idle time
 		if !r.host.reachable(r.node.Source, 0) {
 			continue
 		}
@@ -160,7 +160,7 @@ func (s *operatorInstance) watchCompletion(ctx context.Context, dataOrigin origi
 }
 
 // UseWhole is like Use, but for a process. It fails if the copy is partial, which means that it may lack unreachable data, or if
-// it has regressed since its last refresh.
+// it may have gone back to older data since its last refresh (refresh.go).
 func (f *outputCopy) UseWhole(use func(materialized any)) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

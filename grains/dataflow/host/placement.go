@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file decides on which silo an instance runs: on the first silo that has its code. The owner of its slot comes first,
+// This file decides on which silo an operator instance runs: on the first silo that has its code. The owner of its slot comes first,
 // followed by the other members in an order derived from the instance's name. The membership does not record which silo has which
 // code. A reader therefore asks one silo after another, and remembers which have refused, because an incarnation of a silo never
 // changes its build. As a result, all readers of one build use the same instance, different builds share the instances whose code
@@ -32,7 +32,7 @@ type target struct {
 	build wire.Build
 }
 
-// role is the reason why a request is sent to this silo. Readers of releases that predate substitutes send none: they ask only the
+// role is the reason why a request is sent to this silo. Readers of older releases send none: they ask only the
 // owner of the slot.
 type role uint64
 
@@ -224,12 +224,13 @@ func (h *Host) placedHere(name string) role {
 
 func (h *Host) onDemand(node string) bool { return h.config.OnDemand != nil && h.config.OnDemand(node) }
 
-// probePaginated sends a query to the silo of each paginated node, to learn whether that silo's build has the node. It runs until
-// the host stops. Such nodes start without a reader, so nothing else would discover that this silo has to act as a substitute.
+// probePaginated sends a query to the silo of each paginated node (flow.OrderBy), to learn whether that silo's build has the node.
+// It runs until the host stops. Such nodes start without a reader, so nothing else would discover that this silo has to act as a
+// substitute.
 func (h *Host) probePaginated() {
 	found := map[string]view.Run{}
 	for backoff.Sleep(h.lifetime, h.timing.heartbeat) {
-		h.config.Views.Lull.Await(h.lifetime.Done())
+		h.config.Views.Lull.Await(h.lifetime.Done()) // blocks while a test skips idle time
 		for _, node := range h.plan.paginated {
 			dest, err := h.messenger.locate(h.target(node))
 			if err != nil || dest.ID == h.config.Self || found[node] == dest.Run || h.onDemand(node) {

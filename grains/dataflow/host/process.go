@@ -45,23 +45,23 @@ type job struct {
 	key     string
 	grant   view.Grant // the slot and fencing token under which it runs
 
-	queued, running bool
-	checkOnly       bool // queued to compare its record with outputs, and to run if they differ
-	rerun           bool // a dependency changed during the run
-	recordChanged   bool // the job's record changed during the run
-	replaced        bool // a new worker has taken the place of the one that runs this job; see replaceWorker
-	removed         bool // the silo no longer owns the job
-	cancel          context.CancelFunc
-	onRunEnd        func() // called once when the current run ends; nil unless something waits for that
-	retry           *time.Timer
-	failures        int
-	failure         wire.Failing
-	lacksReplica    atomic.Bool // a replica of a trigger's variable may be down; see runEngine.Align
+	queued, running  bool
+	checkRecordOnly  bool // queued to compare its record (outputs.go) with outputs, and to run if they differ
+	rerun            bool // a dependency changed during the run
+	recordChanged    bool // the job's record changed during the run
+	workerReplaced   bool // a new worker has taken the place of the one that runs this job; see replaceWorker
+	removed          bool // the silo no longer owns the job
+	cancel           context.CancelFunc
+	onRunEnd         func() // called once when the current run ends; nil unless something waits for that
+	retry            *time.Timer
+	failures         int
+	failure          wire.Failing
+	replicaMayBeDown atomic.Bool // a replica of a trigger's variable may be down; see runEngine.Align
 
 	// Only the goroutine that runs the job uses these three fields, and it does so without the lock.
-	outputs   map[string]struct{} // the entries of the job's record, as the last run left them
-	uncertain uncertainEntries    // the state of the uncertain entries of that record
-	unsaved   []byte              // an action's record that runEngine.Finish has not managed to save yet
+	outputs       map[string]struct{} // the entries of the job's record, as the last run left them
+	uncertain     uncertainEntries    // the state of the uncertain entries of that record
+	unsavedRecord []byte              // an action's record that runEngine.Finish has not managed to save yet
 
 	deps    dependencies // what the last successful run read, and everything that was read since
 	runDeps dependencies // what the current run has read so far
@@ -194,8 +194,8 @@ func (s *scheduler) grantFor(p *process, key string) (view.Grant, bool) {
 	return s.host.config.Standing().Holds(wire.NewID(p.name, key))
 }
 
-// owns reports whether the newest membership still gives this silo the grant of j. A sealed slot counts as owned: Seal ends its
-// jobs, and has to find the runs that are in progress.
+// owns reports whether the newest membership still gives this silo the grant of j. A sealed slot, one that is about to move, counts
+// as owned: Seal ends its jobs, and has to find the runs that are in progress.
 func (s *scheduler) owns(j *job) bool {
 	row, ok := s.host.config.Standing().Table().Of(wire.NewID(j.process.name, j.key))
 	return ok && row.Holder.ID == s.host.config.Self && row.Token == j.grant.Token

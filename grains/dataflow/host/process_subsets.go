@@ -8,13 +8,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 )
 
-// A process runs again when a variable changes, so its silo must get that variable's changes. The silo does not follow whole
-// families for this purpose. It follows a subset of each family: the keys in the slots that it holds for the process.
-// The scheduler updates the subsets at each change of the membership (updateSubsets).
+// A process runs again when a variable changes, so its silo must get that variable's changes. The silo does not follow (keep
+// up-to-date copies of) whole families for this purpose. It follows a subset of each family: the keys in the slots that it holds
+// for the process. The scheduler updates the subsets at each change of the membership (updateSubsets).
 //
 // A view.Share selects the variables of the family Kind whose keys begin with Prefix, and whose remaining key falls into
-// Slots when it is hashed with the kind By. By is the process here, so a variable is in the subset exactly if the job of its
-// key is in one of these slots.
+// Slots when it is hashed with the kind By. By is the process here, so a variable is in the subset exactly if the process's slot
+// for its key is one of these slots.
 
 // keySubsets lists the subsets that the silo follows for one process: the given slots of the given families. Its lock is taken
 // before the locks of variables, and is never held together with the scheduler's lock.

@@ -11,9 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A publisher is the sending end of the subscriptions to one instance; subscription.go implements the other end. The instance calls
-// emit with each change of its output. The publisher numbers the change, splits it into messages, and sends them to all subscribers
-// without waiting. A subscriber that is new or has missed something calls subscribe, and gets recent changes or a snapshot.
+// A publisher is the sending end of the subscriptions to one operator instance; subscription.go implements the other end. The
+// instance calls emit with each change of its output. The publisher numbers the change, splits it into messages, and sends them to
+// all subscribers without waiting. A subscriber that is new or has missed something calls subscribe, and gets recent changes or a
+// snapshot.
 
 // publisher represents an instance's output as a sequence of changes, and tracks its subscribers. It has no per-subscriber
 // buffers: recent changes and snapshots are shared by all subscribers. Its only side effect is calling send, and the instance's
@@ -61,7 +62,8 @@ const (
 	maxRecentBytes = 1 << 20
 )
 
-// emit publishes batch as the next change. An empty batch only advances the frontier, which the next heartbeat reports.
+// emit publishes batch as the next change. An empty batch only advances the frontier (the progress through the sources), which the
+// next heartbeat reports.
 func (p *publisher) emit(batch []byte, f frontiers, reset bool, now time.Time) {
 	p.frontier = f
 	if len(batch) == 0 {

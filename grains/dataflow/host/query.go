@@ -48,7 +48,7 @@ func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 	return ErrStopped
 }
 
-// AskedGroup returns the encoded key of the group from which a request asks for a page, and nil for any other request.
+// AskedGroup returns the encoded key whose rows a page request asks for, and nil for any other request.
 func AskedGroup(payload []byte) []byte {
 	if m, err := decodeMessage(payload); err == nil && m.Type == requestQuery {
 		return wire.KeyOfEntry(m.Batch)

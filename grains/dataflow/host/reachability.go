@@ -8,9 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// This file detects whether a subscription is cut off from its sources, so that a copy can fall back to a local instance
-// (fallback.go). A subscription is cut off if the silo of its instance does not answer, or if that instance reports that one of its
-// own inputs is cut off. Only subscriptions to nodes whose sources are on every silo are probed.
+// This file detects whether a subscription is cut off from its sources, so that a copy can fall back to a local instance of the
+// operator (fallback.go). A subscription is cut off if the silo of its instance does not answer, or if that instance reports that
+// one of its own inputs is cut off. Only subscriptions to nodes whose sources are on every silo are probed.
 
 // reachability tracks whether the instances upstream of a subscription can be reached. It uses atomics, because the subscription's
 // lock is held while an operator is busy.
@@ -43,7 +43,7 @@ func (sub *subscription) upstream() (location, error) {
 func (sub *subscription) probe(ctx context.Context) {
 	sub.reachability.recordMessage(&message{}, sub.messenger.now())
 	for backoff.Sleep(ctx, sub.timing.heartbeat) {
-		sub.messenger.views.Lull.Await(ctx.Done())
+		sub.messenger.views.Lull.Await(ctx.Done()) // blocks while a test skips idle time
 		if sub.reachability.silentFor(sub.messenger.now()) < sub.timing.inactivityTimeout {
 			continue
 		}

@@ -2,8 +2,8 @@ package host
 
 // A receiver puts the notifications of one subscription in order. They may be lost, be duplicated, or arrive while a snapshot is
 // being fetched. Each change leads from one sequence number to the next, and a heartbeat repeats the current number. The receiver
-// accepts a change only if it starts at the sink's sequence number. A higher number indicates a gap, after which the subscription
-// resubscribes.
+// accepts a change only if it starts at the sequence number that the subscription's consumer, its sink, has reached. A higher
+// number indicates a gap, after which the subscription resubscribes.
 
 // change is one change of an instance's output, reassembled from its messages. It leads from one sequence number to another.
 type change struct {

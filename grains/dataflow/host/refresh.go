@@ -15,14 +15,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A process must not read an older output of a view than it has read before. Two events could make it do so: its job moves to a
-// silo whose copy lags, or its copy regresses because an operator has restarted from older inputs. After either, the process
-// waits for a refresh of the copy. Other readers do not wait.
+// A process must not read an older output of a view than it has read before. Two events could make it do so: its job (one of its
+// keys) moves to a silo whose copy lags, or its copy regresses because an operator has restarted from older inputs. After either,
+// the process waits for a refresh of the copy. Other readers do not wait.
 //
 // A refresh is a barrier through the graph. The copy sends a request to its instance, each operator sends requests to its inputs,
-// and each ingress fetches the data of the other silos. Each instance answers with its position once it has reached the positions
-// that its inputs returned. The copy then includes everything that the silos had when the refresh began, and therefore everything
-// that any copy had shown to readers by then.
+// and each ingress (the instance of a source) fetches the data of the other silos. Each instance answers with its position (see
+// frontier.go) once it has reached the positions that its inputs returned. The copy then includes everything that the silos had
+// when the refresh began, and therefore everything that any copy had shown to readers by then.
 
 // errRestarted ends a refresh during which an instance upstream has moved or restarted. The next attempt follows the new
 // instance.
@@ -85,10 +85,10 @@ func (r *refresher) serve(refresh func() error) {
 // freshness determines which jobs may read an outputCopy. The copy's mu guards it.
 type freshness struct {
 	valid       bool   // the copy has not regressed since its last refresh
-	token       uint64 // the last refresh began after the slots with tokens up to this value had moved here
+	token       uint64 // the last refresh began after the slots with fencing tokens up to this value had moved here
 	regressions uint64 // how often the copy may have regressed
 
-	wantedToken uint64    // the highest token for which a job has waited
+	wantedToken uint64    // the highest fencing token for which a job has waited
 	wantedSince time.Time // when jobs started waiting or retrying; zero after a refresh
 	lastWanted  time.Time // when a job last waited or retried
 	lastErr     error     // the result of the last refresh

@@ -10,9 +10,9 @@ import (
 )
 
 // A runEngine is the wire.Engine that a process's function gets for one run. scheduler.run creates it, and it wraps the silo's
-// engine. Each read is registered in the scheduler's indexes, so that a change runs the job again. Each write first checks that
-// the silo still holds the key. Grain calls and transactions are refused: run_engine_fenced.go has the engine for them. More
-// methods of runEngine are in outputs.go, outputs_uncertain.go and deletion.go.
+// engine. Each read is registered in the scheduler's indexes, so that a change runs the job (this key of the process) again. Each
+// write first checks that the silo still holds the key. Grain calls and transactions are refused: run_engine_fenced.go has the
+// engine for them. More methods of runEngine are in outputs.go, outputs_uncertain.go and deletion.go.
 
 type engine = wire.Engine
 
@@ -21,9 +21,9 @@ type runEngine struct {
 	engine
 	scheduler     *scheduler
 	job           *job
-	runID         string // identifies this run in the record; "" until the run has added an entry
+	runID         string // identifies this run in the job's record (outputs.go); "" until the run has added an entry
 	hasReadRecord bool   // the run has read the record of its outputs
-	version       string // the version of the record that the run has loaded; see run_engine_fenced.go
+	recordVersion string // the version of the record that the run has loaded; see run_engine_fenced.go
 }
 
 func (t *runEngine) unsupported(operation string) error {
@@ -61,7 +61,7 @@ func (t *runEngine) checkGrant() error {
 	if t.scheduler.host.hooks.unfenced.On() {
 		return nil
 	}
-	return c.Standing().Resume(c.Now(), t.job.grant)
+	return c.Standing().Resume(c.Now(), t.job.grant) // checks the lease and the slot's fencing token
 }
 
 // Read implements wire.Engine.
@@ -82,7 +82,7 @@ func (t *runEngine) Read(ctx context.Context, variable wire.ID, use func(wire.Ob
 	}
 	t.scheduler.mu.Unlock()
 
-	// The scheduler is notified only about the variables that this silo follows.
+	// The scheduler is notified only about the variables of which this silo keeps an up-to-date copy.
 	if variable.Key() == t.job.key {
 		err = t.scheduler.followJobKeys(t.job.process, variable.Kind())
 	} else {
@@ -93,7 +93,7 @@ func (t *runEngine) Read(ctx context.Context, variable wire.ID, use func(wire.Ob
 		return fmt.Errorf("variable %s, for process %s: %w", variable, t.job.process.name, err)
 	}
 
-	// A process with an action reads the silo's own copy, unless it asks for a higher consistency level than One.
+	// A process with side effects (Acts) reads the silo's own copy, unless it asks for a higher consistency level than One.
 	if t.job.process.kind.Acts && consistency.Level == wire.One {
 		return t.scheduler.host.variables.ReadCopy(variable, use)
 	}

@@ -18,15 +18,15 @@ import (
 // grains and begin transactions. The record is saved like the state of a grain, under the fencing token of the key's slot. The
 // engine calls runEngine.checkGrant, so that a silo that has lost the key causes no more side effects.
 //
-// A run calls Load first, because each Save is a compare-and-swap on the version in runEngine.version. An invariant calls Save before
-// its action. Finish is called after an action has succeeded. If Finish fails, the job keeps the record in job.unsaved, and the
-// next Load saves and returns it, so that this silo does not repeat the action.
+// A run calls Load first, because each Save is a compare-and-swap on the version in runEngine.recordVersion. An invariant calls
+// Save before its action. Finish is called after an action has succeeded. If Finish fails, the job (the process's key) keeps the
+// record in job.unsavedRecord, and the next Load saves and returns it, so that this silo does not repeat the action.
 
 // recordField is the state field that stores the record of a process's key, as if the key were a grain.
 var recordField = state.Field{Number: 1, Name: "record"}
 
-// owner describes the job to the provider of its record, as if it were a grain.
-func (t *runEngine) owner() state.Owner {
+// stateOwner describes the job to the provider of its record, as if it were a grain.
+func (t *runEngine) stateOwner() state.Owner {
 	j := t.job
 	return state.Owner{Grain: wire.NewID(j.process.name, j.key), Slot: j.grant.Slot, Token: j.grant.Token}
 }
@@ -37,13 +37,13 @@ func (t *runEngine) Load(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 
-	records, err := t.scheduler.host.config.Records.Load(ctx, t.owner(), []state.Field{recordField})
+	records, err := t.scheduler.host.config.Records.Load(ctx, t.stateOwner(), []state.Field{recordField})
 	if err != nil {
 		return nil, fmt.Errorf("loading its record: %w", err)
 	}
 
-	t.version = records[0].Version
-	if record := t.job.unsaved; record != nil {
+	t.recordVersion = records[0].Version
+	if record := t.job.unsavedRecord; record != nil {
 		return record, t.Finish(ctx, record)
 	}
 
@@ -52,7 +52,7 @@ func (t *runEngine) Load(ctx context.Context) ([]byte, error) {
 
 // Save implements wire.Fenced.
 func (t *runEngine) Save(ctx context.Context, record []byte) (err error) {
-	t.version, err = t.scheduler.host.config.Records.Save(ctx, t.owner(), recordField, state.Record{Version: t.version, Value: record})
+	t.recordVersion, err = t.scheduler.host.config.Records.Save(ctx, t.stateOwner(), recordField, state.Record{Version: t.recordVersion, Value: record})
 	if err != nil {
 		return fmt.Errorf("saving its record: %w", err)
 	}
@@ -61,14 +61,14 @@ func (t *runEngine) Save(ctx context.Context, record []byte) (err error) {
 
 // Finish implements wire.Fenced.
 func (t *runEngine) Finish(_ context.Context, record []byte) error {
-	faults.Pause("processes/action-succeeded")
+	faults.Pause("processes/action-succeeded") // the simulator may delay the goroutine here
 
-	ctx, cancel := context.WithTimeout(t.scheduler.host.lifetime, sealTime) // the save must also succeed if the key is about to move
+	ctx, cancel := context.WithTimeout(t.scheduler.host.lifetime, runGracePeriod) // the save must also succeed if the key is about to move
 	defer cancel()
-	t.job.unsaved = record
+	t.job.unsavedRecord = record
 	err := t.Save(ctx, record)
 	if err == nil {
-		t.job.unsaved = nil
+		t.job.unsavedRecord = nil
 	}
 	return err
 }
@@ -83,31 +83,31 @@ func (t *runEngine) CrossingSuffix() string {
 
 // Align calls [Variables.Align], for triggers. While a replica is down, the job runs again whenever the membership changes.
 func (t *runEngine) Align(ctx context.Context, variable wire.ID) (hash, absent uint64, err error) {
-	t.job.lacksReplica.Store(true) // set before the call, so that a membership change during the call is not missed
+	t.job.replicaMayBeDown.Store(true) // set before the call, so that a membership change during the call is not missed
 	hash, absent, err = t.scheduler.host.variables.Align(ctx, variable)
-	t.job.lacksReplica.Store(absent != 0)
+	t.job.replicaMayBeDown.Store(absent != 0)
 	return hash, absent, err
 }
 
 // Caller implements wire.Fenced.
 func (t *runEngine) Caller() wire.Engine {
-	if t.job.process.kind.Acts {
+	if t.job.process.kind.Acts { // an action may wait for a long time, so the scheduler starts another worker goroutine
 		t.scheduler.replaceWorker(t.job)
 	}
-	return fenced{t.engine, t}
+	return fencedEngine{t.engine, t}
 }
 
-// fenced wraps the silo's engine. Its calls, writes and transactions fail once the silo has lost the run's key or its lease.
+// fencedEngine wraps the silo's engine. Its calls, writes and transactions fail once the silo has lost the run's key or its lease.
 //
 // Embedding hides the optional methods of that engine, which other packages find by type assertion. Each of them is therefore
 // forwarded here or in deletion.go. TestEachCallerWithEachCapability in integration/suites/filestorage lists them.
-type fenced struct {
+type fencedEngine struct {
 	engine
 	run *runEngine
 }
 
 // Call implements wire.Engine.
-func (f fenced) Call(ctx context.Context, grain wire.ID, c wire.Invocation) error {
+func (f fencedEngine) Call(ctx context.Context, grain wire.ID, c wire.Invocation) error {
 	if err := f.run.checkGrant(); err != nil {
 		return fmt.Errorf("process %s calls grain %s: %w", f.run.job.process.name, grain, err)
 	}
@@ -115,13 +115,13 @@ func (f fenced) Call(ctx context.Context, grain wire.ID, c wire.Invocation) erro
 }
 
 // Mutate implements wire.Engine.
-func (f fenced) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+func (f fencedEngine) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	return f.run.Mutate(ctx, variable, op)
 }
 
 // Follow implements wire.Engine. A long-running process, such as a Bind, waits for a refresh of the copy (refresh.go), as other
 // processes do. An action does not wait: it reads views as a grain does.
-func (f fenced) Follow(ctx context.Context, node string) (wire.Followed, error) {
+func (f fencedEngine) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if job := f.run.job; job.process.kind.Stays {
 		return f.run.scheduler.host.followFresh(ctx, node, job.grant.Token)
 	}
@@ -130,14 +130,14 @@ func (f fenced) Follow(ctx context.Context, node string) (wire.Followed, error) 
 }
 
 // Atomic implements wire.Engine.
-func (f fenced) Atomic(ctx context.Context, b wire.Closure) error {
+func (f fencedEngine) Atomic(ctx context.Context, b wire.Closure) error {
 	run := b.Run
 	b.Run = func(ctx context.Context) error { return cmp.Or(run(ctx), f.run.checkGrant()) }
 	return f.engine.Atomic(ctx, b)
 }
 
 // Revoke implements wire.Revoker.
-func (f fenced) Revoke(ctx context.Context, principal string) error {
+func (f fencedEngine) Revoke(ctx context.Context, principal string) error {
 	if err := f.run.checkGrant(); err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (f fenced) Revoke(ctx context.Context, principal string) error {
 }
 
 // DeleteAccount implements wire.AccountDeleter.
-func (f fenced) DeleteAccount(ctx context.Context, principal string) error {
+func (f fencedEngine) DeleteAccount(ctx context.Context, principal string) error {
 	if err := f.run.checkGrant(); err != nil {
 		return err
 	}
@@ -153,11 +153,11 @@ func (f fenced) DeleteAccount(ctx context.Context, principal string) error {
 }
 
 // MaxChange forwards to the wrapped engine, so that wire.MaxChangeOf finds its limit.
-func (f fenced) MaxChange() int { return wire.MaxChangeOf(f.engine) }
+func (f fencedEngine) MaxChange() int { return wire.MaxChangeOf(f.engine) }
 
 // Events returns the event log, for wire.EventsOf. It returns nil once the key is lost. A stream is then used through Call, which
 // reports the error.
-func (f fenced) Events() wire.EventLog {
+func (f fencedEngine) Events() wire.EventLog {
 	if f.run.checkGrant() != nil {
 		return nil
 	}
@@ -165,7 +165,7 @@ func (f fenced) Events() wire.EventLog {
 }
 
 // Observe implements wire.ObserverHost.
-func (f fenced) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+func (f fencedEngine) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	host, ok := f.engine.(wire.ObserverHost)
 	if !ok {
 		return ref, nil, fmt.Errorf("observing: %w", wire.ErrUnsupported)
@@ -174,10 +174,12 @@ func (f fenced) Observe(handler wire.Hear) (ref wire.ObserverRef, stop func(), e
 }
 
 // Tell implements wire.ObserverHost. Only grains and services call observers.
-func (fenced) Tell(context.Context, wire.ObserverRef, wire.Told) error { return wire.ErrUnsupported }
+func (fencedEngine) Tell(context.Context, wire.ObserverRef, wire.Told) error {
+	return wire.ErrUnsupported
+}
 
 // FileHost implements seam.Hosting.
-func (f fenced) FileHost() (seam.Host, error) {
+func (f fencedEngine) FileHost() (seam.Host, error) {
 	host, err := seam.HostOf(f.engine)
 	if err != nil {
 		return nil, err

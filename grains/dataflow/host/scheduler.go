@@ -14,14 +14,14 @@ import (
 )
 
 // The scheduler runs the processes of a silo. It has a job for each key whose slot the silo holds. Changes of variables, views
-// and the membership put jobs into one queue, and a fixed number of workers (runWorker) run them. A job never runs concurrently
-// with itself: a change during its run sets job.rerun. Each run registers what it reads in the dependency indexes (run_engine.go), in
-// which a change looks up the jobs to queue.
+// and the membership put jobs into one queue, and a fixed number of worker goroutines (runWorker) run them. A job never runs
+// concurrently with itself: a change during its run sets job.rerun. Each run registers what it reads in the dependency indexes
+// (run_engine.go), in which a change looks up the jobs to queue.
 //
-// Two more events queue a job. A failed run sets the timer job.retry. A change of the job's record queues a check
-// (job.checkOnly), because a previous owner's write may arrive after the key has moved. The check compares the record with
-// job.outputs, and queues a run if they differ. If the record changes while the job runs, job.recordChanged causes a check after
-// the run.
+// Two more events queue a job. A failed run sets the timer job.retry. A change of the job's record, which lists the elements that
+// it has written (outputs.go), queues a check (job.checkRecordOnly), because a previous owner's write may arrive after the key has
+// moved. The check compares the record with job.outputs, and queues a run if they differ. If the record changes while the job runs,
+// job.recordChanged causes a check after the run.
 
 // scheduler runs the processes of a silo. A change removes the index entries that it has matched, because the job will run, and
 // that run registers its dependencies again.
@@ -30,22 +30,22 @@ type scheduler struct {
 	workers      int
 	unsubscribes []func()
 
-	mu          sync.Mutex
-	workReady   *sync.Cond // signalled when a job is queued, or when the scheduler stops
-	started     bool
-	stopped     bool
-	finishing   bool // no new action may start
-	processes   map[string]*process
-	processesOf map[string][]*process          // the processes of each family
-	keys        map[string]map[string]struct{} // the keys of those families that this silo knows
-	queue       []*job
-	running     int
-	replaced    int // how many workers have been replaced, and still run an action; see replaceWorker
-	runs        int
-	rounds      int
-	logged      map[string]bool    // processes whose failure has been logged
-	runStarts   map[*job]time.Time // the start time of each run in progress on a worker
-	takeovers   takeovers
+	mu              sync.Mutex
+	workReady       *sync.Cond // signalled when a job is queued, or when the scheduler stops
+	started         bool
+	stopped         bool
+	shuttingDown    bool // no new action may start
+	processes       map[string]*process
+	processesOf     map[string][]*process          // the processes of each family
+	keys            map[string]map[string]struct{} // the keys of those families that this silo knows
+	queue           []*job
+	running         int
+	replacedWorkers int // how many workers have been replaced, and still run an action; see replaceWorker
+	runs            int
+	rounds          int
+	logged          map[string]bool    // processes whose failure has been logged
+	runStarts       map[*job]time.Time // the start time of each run in progress on a worker
+	takeovers       takeovers
 
 	// The dependency indexes: the jobs that depend on each variable, family or view. See the type dependencies.
 	byVariable     map[wire.ID]map[*job]struct{}
@@ -157,13 +157,13 @@ func (s *scheduler) membershipChanged() {
 	defer s.mu.Unlock()
 
 	heldSlots := s.host.config.Standing()
-	s.takeovers.add(heldSlots.Table().Number, heldSlots.Left(s.host.config.Now()))
+	s.takeovers.add(heldSlots.Table().Number, heldSlots.Left(s.host.config.Now())) // Left is the remaining time of the lease
 
 	for _, p := range s.processes {
 		for _, j := range p.jobs {
 			if !s.owns(j) {
 				s.remove(j)
-			} else if j.lacksReplica.Load() {
+			} else if j.replicaMayBeDown.Load() {
 				s.enqueue(j)
 			}
 		}
@@ -190,7 +190,7 @@ func (s *scheduler) ensureJob(p *process, key string, changed bool) {
 
 		j = &job{process: p, key: key, grant: g, deps: newDependencies()}
 		p.jobs[key] = j
-		if p.kind.Stays {
+		if p.kind.Stays { // a long-running process, such as a Bind
 			s.runContinuously(j)
 			return
 		}
@@ -231,7 +231,7 @@ func (s *scheduler) enqueue(j *job) {
 		// A failed action waits for its timer, however often its variable changes.
 		return
 	case j.queued:
-		j.checkOnly = false
+		j.checkRecordOnly = false
 		return
 	case j.running:
 		j.rerun = true
@@ -269,7 +269,7 @@ func (s *scheduler) outputsChanged(id wire.ID) {
 		// The job has failed, and its retry reads the record anyway. A comparison would take the place of that retry.
 	default:
 		s.enqueue(j)
-		j.checkOnly = true
+		j.checkRecordOnly = true
 	}
 }
 
@@ -309,15 +309,15 @@ func (s *scheduler) runWorker() {
 		}
 
 		ctx, cancel := context.WithTimeout(s.host.lifetime, s.host.timing.run)
-		checkOnly := j.checkOnly
+		checkRecordOnly := j.checkRecordOnly
 		j.running = true
 		j.cancel = cancel
-		j.checkOnly = false
+		j.checkRecordOnly = false
 		j.recordChanged = false
 		s.running++
 		s.runStarts[j] = time.Now()
 
-		if checkOnly {
+		if checkRecordOnly {
 			s.mu.Unlock()
 			same := s.recordUnchanged(ctx, j)
 			cancel()
@@ -329,7 +329,7 @@ func (s *scheduler) runWorker() {
 				s.enqueue(j)
 			} else if j.recordChanged {
 				s.enqueue(j)
-				j.checkOnly = j.queued
+				j.checkRecordOnly = j.queued
 			}
 
 			continue
@@ -346,16 +346,16 @@ func (s *scheduler) runWorker() {
 		s.runs++
 		s.handleResult(j, err, inRound)
 
-		if j.replaced {
-			j.replaced = false
-			s.replaced--
+		if j.workerReplaced {
+			j.workerReplaced = false
+			s.replacedWorkers--
 			return
 		}
 	}
 }
 
-// maxReplaced is how many actions may wait without taking a worker from other processes.
-const maxReplaced = 256
+// maxReplacedWorkers is how many actions may wait without taking a worker from other processes.
+const maxReplacedWorkers = 256
 
 // replaceWorker starts a new worker, because the one that runs j may wait for a long time in an action. The old worker ends after
 // this run.
@@ -363,9 +363,9 @@ func (s *scheduler) replaceWorker(j *job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !j.replaced && s.replaced < maxReplaced {
-		j.replaced = true
-		s.replaced++
+	if !j.workerReplaced && s.replacedWorkers < maxReplacedWorkers {
+		j.workerReplaced = true
+		s.replacedWorkers++
 		s.host.tasks.TryGo(s.runWorker)
 	}
 }
@@ -421,7 +421,7 @@ func (s *scheduler) handleResult(j *job, err error, inRound bool) {
 		s.enqueue(j)
 	case j.recordChanged && err == nil && !j.queued:
 		s.enqueue(j)
-		j.checkOnly = j.queued
+		j.checkRecordOnly = j.queued
 	}
 }
 
@@ -453,9 +453,9 @@ func (s *scheduler) failed(j *job, err error) {
 	})
 }
 
-// noveltyState returns a state that holds only the novelty, for the jobs that have a change filter: a function (wire.Concern) that
-// tests whether a change matters to the job. It returns nil if no job has a filter for the variable, or if anything may have
-// changed.
+// noveltyState returns a state that holds only the novelty (the new part of a delta), for the jobs that have a change filter: a
+// function (wire.Concern) that tests whether a change matters to the job. It returns nil if no job has a filter for the variable,
+// or if anything may have changed.
 func (s *scheduler) noveltyState(id wire.ID, novelty []byte) wire.Object {
 	s.mu.Lock()
 	hasChangeFilters := len(s.byChangeFilter[id]) > 0

@@ -9,11 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// sealTime is how long a run of a process may continue after its key was sealed. Then its context is cancelled.
-const sealTime = 2 * time.Second
+// runGracePeriod is how long a run of a process may continue after its key's slot was sealed (see Host.Seal). Then its context is
+// cancelled.
+const runGracePeriod = 2 * time.Second
 
-// actionTime replaces sealTime for triggers and invariants, because repeating their actions would duplicate side effects.
-const actionTime = 30 * time.Second
+// actionGracePeriod replaces runGracePeriod for triggers and invariants, because repeating their actions would duplicate side effects.
+const actionGracePeriod = 30 * time.Second
 
 // Seal gives up the keys of processes in the given slots, before the silo hands them over to other silos. Each slot is given as a
 // row (view.Row), its entry in the membership. No new run starts in these slots. Runs in progress may finish, but are cancelled
@@ -29,7 +30,7 @@ func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 	h.SealWithin(rows, h.config.CutOff, drained)
 }
 
-// SealWithin is like Seal, for rows whose actions have already used some of their grace period (actionTime). It cancels the
+// SealWithin is like Seal, for rows whose actions have already used some of their grace period (actionGracePeriod). It cancels the
 // actions when cutOff is closed.
 func (h *Host) SealWithin(rows []view.Row, cutOff <-chan struct{}, drained func([]view.Row)) {
 	hasJobs := h.Progress().Keys > 0
@@ -77,7 +78,7 @@ func (h *Host) replicateBeforeLeaving() {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(h.lifetime, sealTime)
+	ctx, cancel := context.WithTimeout(h.lifetime, runGracePeriod)
 	defer cancel()
 
 	if err := h.config.AwaitSpread(ctx); err != nil {
@@ -86,8 +87,8 @@ func (h *Host) replicateBeforeLeaving() {
 	}
 }
 
-// seal removes the jobs whose keys are in rows. remaining counts the runs in progress for each row. Whenever one of these runs
-// ends, the index of its row is sent on ended, whose capacity is the total number of runs.
+// seal removes the jobs (the keys of processes) whose slots are in rows. remaining counts the runs in progress for each row.
+// Whenever one of these runs ends, the index of its row is sent on ended, whose capacity is the total number of runs.
 func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struct{}) (remaining []int, ended chan int) {
 	index := table.IndexRows(rows)
 	remaining = make([]int, len(rows))
@@ -114,20 +115,20 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struc
 				rowIndexes = append(rowIndexes, i)
 
 				switch {
-				case p.kind.Stays, j.waitingReads > 0:
+				case p.kind.Stays, j.waitingReads > 0: // a long-running process, or a run that waits to catch up
 					cancel()
 				case p.kind.HasAction():
 					s.host.tasks.TryGo(func() {
 						defer cancel()
 
 						select {
-						case <-time.After(actionTime):
+						case <-time.After(actionGracePeriod):
 						case <-cutOff:
 						case <-s.host.lifetime.Done():
 						}
 					})
 				default:
-					time.AfterFunc(sealTime, cancel)
+					time.AfterFunc(runGracePeriod, cancel)
 				}
 			}
 		}
@@ -144,7 +145,7 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struc
 // mustNotStart reports whether j has an action that must not start, because the silo is stopping or the slot is about to move.
 // The next owner then runs the action. The caller holds s.mu.
 func (s *scheduler) mustNotStart(j *job) bool {
-	return j.process.kind.HasAction() && (s.finishing || s.host.config.Standing().BeginBackground(j.grant) != nil)
+	return j.process.kind.HasAction() && (s.shuttingDown || s.host.config.Standing().BeginBackground(j.grant) != nil)
 }
 
 // Acting returns the slots in which a trigger or an invariant is running.
@@ -168,7 +169,7 @@ func (h *Host) Acting() map[view.Place]bool {
 // for the running actions until ctx ends or the silo loses its lease.
 func (h *Host) FinishActions(ctx context.Context) {
 	h.scheduler.mu.Lock()
-	h.scheduler.finishing = true
+	h.scheduler.shuttingDown = true
 	h.scheduler.mu.Unlock()
 	for len(h.Acting()) > 0 && h.config.Standing().Leased(h.config.Now()) && backoff.Sleep(ctx, 50*time.Millisecond) {
 	}

@@ -13,8 +13,9 @@ import (
 )
 
 // This file makes reads of a view monotonic for a reader with a session token (wire.Session). The token records the position and
-// the hash of the last output that the reader has seen. If this copy is behind that position in the same history, the read waits.
-// If the copy is in another history, and is not known to contain what was seen, the read fails once with wire.ErrReset.
+// the hash of the last output that the reader has seen. Positions can be compared only within one history: see frontier.go. If this
+// copy is behind that position in the same history, the read waits. If the copy is in another history, and is not known to contain
+// what was seen, the read fails once with wire.ErrReset.
 //
 // A wire.ViewStamp holds that position and hash. Session.View returns the stamp stored under a name, with Ingress 0 if the
 // session has none, and SawView sets it. A read does not wait for another history, because the data of the old history may be on

@@ -14,14 +14,14 @@ import (
 )
 
 // This file implements the subscriber's end of a subscription. Follower.open starts one goroutine for each subscription (run),
-// which alternates between two steps. sync finds the instance, subscribes, and applies the answer: a snapshot, or the changes that
-// the subscription has missed. await sends keepalives until there is a gap, a move, or no message for timing.inactivityTimeout.
-// Meanwhile the goroutine of the mailbox or the transport passes notifications to handleNotification. The receiver (receive.go)
-// decides which of them are applied.
+// which alternates between two steps. sync finds the operator instance, subscribes, and applies the answer: a snapshot, or the
+// changes that the subscription has missed. await sends keepalives until there is a gap, a move, or no message for
+// timing.inactivityTimeout. Meanwhile the goroutine of the mailbox or the transport passes notifications to handleNotification. The
+// receiver (receive.go) decides which of them are applied.
 //
-// The receiver, sub.rx, holds the incarnation and the sequence number that the sink has reached. sync clears rx.synced before it
-// sends its request, so that the receiver buffers the notifications that overtake the answer. If the sink cannot apply a change,
-// rx.invalidate sets rx.invalid, and the next sync then requests a full snapshot.
+// The receiver, sub.rx, holds the incarnation (the ID of the instance's start) and the sequence number that the sink has reached. sync
+// clears rx.synced before it sends its request, so that the receiver buffers the notifications that overtake the answer. If the
+// sink cannot apply a change, rx.invalidate sets rx.invalid, and the next sync then requests a full snapshot.
 
 // sink is the consumer that a subscription feeds: an input of an operator, or a copy for readers. The subscription holds its lock
 // while it calls replace, change and setUpstreamFailure.
@@ -349,7 +349,7 @@ func (sub *subscription) await(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-sub.wakeup:
-		case <-sub.messenger.views.Lull.Tick(ticker):
+		case <-sub.messenger.views.Lull.Tick(ticker): // ticker.C, but silent while a test skips idle time
 			sub.notify(notifyAlive)
 		}
 	}

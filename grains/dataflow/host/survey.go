@@ -7,7 +7,7 @@ import (
 )
 
 // This file describes the instances and subscriptions of one silo, for the silo's reports of the running graph. The exported names
-// call an operator instance a station.
+// call an operator instance a station, and a subscription a link.
 
 // Survey describes the part of the graph that runs on one silo. Its lists are unordered.
 type Survey struct {
@@ -19,8 +19,8 @@ type Survey struct {
 // Site identifies an instance in a Survey.
 type Site struct {
 	Node        string
-	Part, Parts int // for a split node; Part counts from 1, and 0 means the whole output
-	Local       bool
+	Part, Parts int  // for a node that variable.Split divides; Part counts from 1, and 0 means the whole output
+	Local       bool // the instance computes the output from this silo's own replicas (fallback.go)
 }
 
 // SurveyedStation describes an operator instance that is running, or that has failed and has not restarted.
@@ -45,7 +45,7 @@ type SurveyedLink struct {
 	Queued bool
 	// Behind is how long ago the subscription was known to have the whole output; 0 while heartbeats arrive on time.
 	Behind time.Duration
-	Cut    bool
+	Cut    bool // an instance upstream is unreachable
 }
 
 // Survey describes what runs on this silo. It takes no lock of an instance or a subscription, because those locks are held while an
@@ -63,7 +63,7 @@ func (h *Host) Survey() (survey Survey) {
 	h.instancesMu.Unlock()
 
 	for _, s := range instances {
-		if s.relay == nil {
+		if s.relay == nil { // a relay only forwards the output of another build
 			survey.Stations = append(survey.Stations, s.describe())
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Open marks the object name of a file's bytes as in use before the ledger confirms the record, so that no silo removes the bytes
-// while the reader is open. The reader streams the bytes from the provider. If it has read from offset 0 without seeking, it
-// verifies the record's hash before it returns the last bytes.
+// Open marks the provider's object that holds a file's bytes as in use before the ledger confirms the file's record (its metadata),
+// so that no silo removes the bytes while the reader is open. The reader streams the bytes from the provider. If it has read from
+// offset 0 without seeking, it verifies the record's hash before it returns the last bytes.
 
 // reader reads the bytes of one record. It contacts the provider only on the first Read.
 type reader struct {

@@ -27,7 +27,8 @@ const (
 // Host implements seam.Host.
 type Host struct {
 	silo seam.Silo
-	// released queues the objects that the cleanup loop (Tidy) should remove. When it is full, further objects are left to the sweep.
+	// released queues the objects that the cleanup loop (Tidy) should remove. When it is full, further objects are left to the
+	// periodic Sweep.
 	released chan removal
 
 	mu   sync.Mutex
@@ -50,13 +51,14 @@ func New(s seam.Silo) seam.Host {
 	return &Host{silo: s, released: make(chan removal, 4096), uses: map[string]int{}}
 }
 
-// storeOf returns the store of a file. It returns an error if the ID is invalid, or if ctx is inside a transaction.
+// storeOf returns the store (the declared collection of files) that a file belongs to. It returns an error if the ID is invalid, or
+// if ctx is inside a transaction.
 func (h *Host) storeOf(ctx context.Context, id wire.ID) (*seam.Store, error) {
 	store := seam.StoreOf(h.silo.Kinds[id.Kind()])
 	switch {
 	case store == nil:
 		return nil, fmt.Errorf("%s: %w. Run go generate, and add the Grains() of its package to Config.Grains", id.Kind(), wire.ErrNoSuchKind)
-	case wire.BlockOf(ctx) != nil:
+	case wire.BlockOf(ctx) != nil: // ctx carries a transaction
 		return nil, fmt.Errorf("a file cannot be used in a transaction. Use it before or after the transaction, or in a durable method: %w",
 			wire.ErrUnsupported)
 	case id.Key() == "" || len(id.Key()) > maxKey:
@@ -135,8 +137,8 @@ func (h *Host) Stat(ctx context.Context, id wire.ID) (seam.Info, error) {
 	return infoOf(r), err
 }
 
-// find returns the current record of a file. It calls onRead with the record that each attempt reads, before the ledger confirms
-// that the record is current.
+// find returns the current record of a file, its metadata in the ledger. It calls onRead with the record that each attempt reads,
+// before the ledger confirms that the record is current.
 func (h *Host) find(ctx context.Context, id wire.ID, onRead func(seam.Record)) (r seam.Record, err error) {
 	if _, err := h.storeOf(ctx, id); err != nil {
 		return r, err

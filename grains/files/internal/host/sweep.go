@@ -17,9 +17,10 @@ import (
 )
 
 // This file removes bytes that no longer belong to any file. There are three callers of remove. Tidy runs on one goroutine of
-// each silo, for the bytes that this silo has just released. Sweep runs periodically on one silo, over all markers. Erase runs for
-// one key. remove skips the objects (the bytes of one upload, under a random name) that any silo uses. It deletes each
-// remaining object at the provider, and only then the cleanup marker that the ledger holds for that object.
+// each silo, for the bytes that this silo has just released by replacing or deleting a file. Sweep runs periodically on one silo,
+// over all cleanup markers (seam.Note), the ledger's entries for bytes that no file refers to. Erase runs for one key. remove skips
+// the objects (the bytes of one upload, under a random name) that any silo uses. It deletes each remaining object at the provider,
+// and only then its marker.
 
 const (
 	// Silos are asked about inUseBatchSize objects at a time, and up to removeConcurrency objects are removed in parallel.

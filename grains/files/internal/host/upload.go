@@ -21,9 +21,9 @@ import (
 
 // An upload has three steps, of which the first two run on the caller's goroutine. reserve commits a cleanup marker (seam.Note)
 // to the ledger for a new random object name, and reserves space in the owner's quota. write streams the bytes to the provider.
-// commit replaces the marker with the file's record, and releases the bytes of the old file. If write or commit fails, finish
-// removes the bytes, or leaves them to the sweep, which finds them by their marker. An upload of unknown size extends its
-// reservation as its bytes arrive.
+// commit replaces the marker with the file's record (its metadata), and marks the bytes of the old file for removal. If write or
+// commit fails, finish removes the bytes, or leaves them to the periodic sweep (sweep.go), which finds them by their marker. An
+// upload of unknown size extends its reservation as its bytes arrive.
 
 const (
 	// maxType is the maximum length of a media type, in bytes.
@@ -47,7 +47,7 @@ type upload struct {
 	store    *seam.Store
 	allows   condition
 	name     string
-	account  string // the key of the owner's account; empty unless the upload counts towards a quota
+	account  string // the key of the owner's quota account; empty unless the upload counts towards a quota
 	isDryRun bool   // a dry run: reserve only reports whether the upload would fit
 }
 

@@ -13,9 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file reads and writes the records, markers, accounts and checksums in the ledger, inside Host.transact. That method runs a
-// function as a transaction, possibly several times. All writes of markers go through setMarker, which keeps the owner's account and
-// the file's checksum consistent with them. A cleanup marker (seam.Note) stands for bytes that no record refers to.
+// This file reads and writes the ledger's file records, cleanup markers, quota accounts and checksums, inside Host.transact. That
+// method runs a function as a transaction, possibly several times. All writes of markers go through setMarker, which keeps the
+// owner's account and the file's checksum consistent with them. A cleanup marker (seam.Note) stands for bytes that no record refers
+// to. An account holds the number of bytes that an owner uses, and a file's checksum is a sum over its markers.
 
 // minCharge is the minimum size that a file counts as, so that a quota also limits the number of records.
 const minCharge = 4 << 10
