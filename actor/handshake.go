@@ -328,7 +328,7 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, peerID identity,
 	if string(hello[:n]) != protocolMagic {
 		return refuse(codeWrongProtocol, &Foreign{
 			Addr:   addr,
-			Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds do not fit",
+			Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds are incompatible",
 		})
 	}
 
@@ -487,7 +487,7 @@ func readResultCode(conn net.Conn, addr string, answer []byte) error {
 		}
 	}
 
-	return &Foreign{Addr: addr, Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds do not fit"}
+	return &Foreign{Addr: addr, Reason: "it does not speak this build's protocol: either TLS is set on one side only, or the builds are incompatible"}
 }
 
 // wrapTLSError converts a TLS or certificate error to a *Foreign. A network error is only wrapped.

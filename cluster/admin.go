@@ -458,7 +458,7 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 		return "", err
 	}
 	if _, err := o.askEach(ctx, addrs, link.AdminInit, addrs); err != nil {
-		return "", &Unfinished{Order: "init", Silo: strings.Join(addrs, ","), Waiting: "some have been told: " + err.Error(), Cause: err}
+		return "", &Unfinished{Order: "init", Silo: strings.Join(addrs, ","), Waiting: "some silos have received the command: " + err.Error(), Cause: err}
 	}
 
 	for {

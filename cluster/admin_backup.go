@@ -446,7 +446,7 @@ func (b *backupRun) askSilo(ctx context.Context, addr string, r link.BackupReque
 		case ctx.Err() != nil:
 			advice = "the backup was cancelled"
 		case strings.Contains(err.Error(), "no handler for service"): // release 0.1 has no status code for this
-			advice = "the silo is starting, or has the first release: back up when all silos are upgraded and active"
+			advice = "the silo is starting, or runs release 0.1: back up when all silos are upgraded and active"
 		}
 
 		return nil, b.refused(addr, ErrUnreachable, "%v: %s", err, advice)

@@ -40,7 +40,7 @@ func TestAStepOfABackupNamesWhyItFailed(t *testing.T) {
 			require.ErrorIs(t, err, ErrUnreachable)
 			require.ErrorContains(t, err, advice)
 		}
-		fails(t.Context(), "old", "first release")
+		fails(t.Context(), "old", "release 0.1")
 		fails(t.Context(), "gone", "see siloctl status, and try again")
 		fails(t.Context(), "silent", "see siloctl status, and try again")
 

@@ -407,7 +407,7 @@ func TestFromOneServerToARestore(t *testing.T) {
 	require.NoError(t, err)
 	out, err := m.run("verify", taken)
 	require.NoError(t, err)
-	require.Contains(t, out, "is whole")
+	require.Contains(t, out, "is intact")
 	require.Equal(t, "200 10", m.deposit(token))
 	m.stop()
 

@@ -72,7 +72,7 @@ func verify(dir string, out io.Writer) error {
 		return err
 	}
 
-	_, err = fmt.Fprintf(out, "%s is whole: %s\n", dir, describe(b))
+	_, err = fmt.Fprintf(out, "%s is intact: %s\n", dir, describe(b))
 	return err
 }
 

@@ -21,7 +21,7 @@ type MixedCopies struct {
 }
 
 func (e *MixedCopies) Error() string {
-	return fmt.Sprintf("data directory %s does not fit those of the other silos, because they are copies of different ages: %s. %s",
+	return fmt.Sprintf("data directory %s is inconsistent with those of the other silos, because they are copies of different ages: %s. %s",
 		cmp.Or(e.Dir, "in memory"), e.Proof, e.Advice)
 }
 

@@ -87,7 +87,8 @@ type group struct {
 // write that a replica may have applied already (Once.Silo).
 func (g *group) withMachine(ctx context.Context, id wire.ID, f func(*device.Machine) error) error {
 	if consistency := wire.ConsistencyOf(ctx); needsReplicas(consistency) || consistency.Once != nil && consistency.Once.Silo != "" {
-		return fmt.Errorf("a group reads and writes on the device. Leave out the level, the session or the receipt: %w", wire.ErrUnsupported)
+		return fmt.Errorf("a group reads and writes on the device. "+
+			"Do not use a consistency level or a session token, and do not retry a variable.Once: %w", wire.ErrUnsupported)
 	}
 
 	return g.node.whenHeld(ctx, id, func() error {

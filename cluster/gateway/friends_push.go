@@ -97,8 +97,8 @@ func (s stoppedSequences) withoutRefusals(changes []commit.Change) (rest []commi
 
 // These errors are generic, because a relay must not learn a hook's decision on another principal.
 var (
-	errAuthorOnly      = friend.Refusal{Why: errors.New("the silos take it only from its author, if at all")}
-	errAuthorPostponed = errors.New("the silos cannot take changes of its author now")
+	errAuthorOnly      = friend.Refusal{Why: errors.New("only its author can push this change, and the silos may still refuse it")}
+	errAuthorPostponed = errors.New("the silos cannot accept this author's changes right now")
 )
 
 // Apply performs the push that the author's device would perform, with the author's permissions, claims and quotas.

@@ -12,7 +12,7 @@ const (
 	minProgressBytes = 128 << 10
 )
 
-var errSlow = errors.New("the device takes a large variable too slowly, and others wait for their turn")
+var errSlow = errors.New("the device is downloading a large variable too slowly, which delays other downloads")
 
 // requireProgress closes the session if the device reads too slowly, until stop is called.
 func (d *deviceSession) requireProgress() (stop func()) {

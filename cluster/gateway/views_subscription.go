@@ -54,7 +54,7 @@ func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, err
 	if s.compared || n < min(max(2*len(s.cells), exchange.FirstCells), exchange.MaxCells) || n > exchange.MaxCells {
 		s.cells = nil
 		s.compared = true
-		return nil, fmt.Errorf("%d cells that the silo has not asked for. Open the view again: %w", len(more), wire.ErrDecode)
+		return nil, fmt.Errorf("received %d cells that the silo did not request. Open the view again: %w", len(more), wire.ErrDecode)
 	}
 
 	s.cells = append(s.cells, more...)

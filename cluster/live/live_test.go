@@ -189,7 +189,7 @@ func TestProblems(t *testing.T) {
 		}), []string{"Silo s4 is cut off from the majority."}},
 		"flows": {at(4, func(f *live.Figures) {
 			f.Outputs = []live.Output{{Name: "a", Lag: 0.5}, {Name: "b", Lag: 7}, {Name: "c", Failed: true}}
-		}), []string{"The flow c has failed on s4.", "The flow b lags by 7 s on s4."}},
+		}), []string{"The dataflow output c has failed on s4.", "The dataflow output b lags by 7 s on s4."}},
 		"troubles": {at(-1, func(f *live.Figures) {
 			f.Troubles = []trouble.Trouble{
 				{

@@ -266,7 +266,7 @@ func (s *Snapshot) checkFlows(flowWarnings map[string]trouble.Trouble) {
 				if t, known := flowWarnings[f.Name]; known {
 					advice = fmt.Sprintf("It has been failing for %v. %s. %s", t.Age().Round(time.Second), t.Next, advice)
 				}
-				s.addProblem(Critical, f.Where, advice, "The flow %s has failed on %s.", f.Name, formatList(f.Where))
+				s.addProblem(Critical, f.Where, advice, "The dataflow output %s has failed on %s.", f.Name, formatList(f.Where))
 			}
 		case CutOff, Lagging:
 			laggingFlows = append(laggingFlows, f.Name)
@@ -276,7 +276,8 @@ func (s *Snapshot) checkFlows(flowWarnings map[string]trouble.Trouble) {
 	}
 
 	if failed > maxNamed {
-		s.addProblem(Critical, nil, "The table of flows lists them.", "%s failed too.", formatCount(failed-maxNamed, "more flow has", "more flows have"))
+		s.addProblem(Critical, nil, "The Flows table lists them.", "%s failed too.",
+			formatCount(failed-maxNamed, "more dataflow output has", "more dataflow outputs have"))
 	}
 
 	if len(laggingFlows) == 0 {
@@ -284,9 +285,9 @@ func (s *Snapshot) checkFlows(flowWarnings map[string]trouble.Trouble) {
 	}
 
 	addrs = slices.Compact(slices.Sorted(slices.Values(addrs)))
-	format := "The flow %s lags by %.0f s on %s."
+	format := "The dataflow output %s lags by %.0f s on %s."
 	if len(laggingFlows) > 1 {
-		format = "The flows %s lag by up to %.0f s on %s."
+		format = "The dataflow outputs %s lag by up to %.0f s on %s."
 	}
 
 	s.addProblem(Warning, addrs, "Views there are stale. If no link is faulty, an operator is too slow.",

@@ -94,7 +94,7 @@ func describeBackup(b *cluster.Backup) string {
 	case s.LeftOut:
 		text += "; without the bytes of files"
 	default:
-		text += fmt.Sprintf("; and %s of %s, of which %s are in no base", pluralize(int(s.Count), "file"), sizeText(s.Bytes), sizeText(s.New))
+		text += fmt.Sprintf("; and %s of %s, of which %s are not in any base backup", pluralize(int(s.Count), "file"), sizeText(s.Bytes), sizeText(s.New))
 		if len(s.Lost) > 0 {
 			text += fmt.Sprintf("; without %s whose bytes were lost", pluralize(len(s.Lost), "file"))
 		}
@@ -120,7 +120,7 @@ var localCommands = []localCommand{
 		if err != nil {
 			return adminResult{}, err
 		}
-		return adminResult{cluster: b.Cluster, message: args[0] + " is whole: " + describeBackup(b)}, nil
+		return adminResult{cluster: b.Cluster, message: args[0] + " is intact: " + describeBackup(b)}, nil
 	}},
 	{"restore", "DIR DATADIR", "create the data directory of a new cluster's first silo from a backup",
 		restoreHelp, 2, func(args []string) (adminResult, error) {

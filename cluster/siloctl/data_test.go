@@ -168,7 +168,7 @@ func TestVariablesAreCorrectedAndViewsShown(t *testing.T) {
 
 		unset := `{"kind":"ordered","key":"a","value":null}` + "\n" + `{"kind":"ordered","key":"b","value":1}`
 		require.NoError(t, os.WriteFile(lines, []byte(unset), 0o600))
-		require.Regexp(t, `(?s)line 1 is kept.*no write empties a register.*1 created`, siloctl(exitUnhealthy, "import", lines, "--overwrite"))
+		require.Regexp(t, `(?s)line 1 was not applied.*no write empties a register.*1 created`, siloctl(exitUnhealthy, "import", lines, "--overwrite"))
 
 		require.NoError(t, adcounter.Ordered.Delete(t.Context(), s, "a"))
 		require.Contains(t, siloctl(exitUnhealthy, "put", "ordered", "a", "1", "--if", "none"), "the variable was deleted")
@@ -232,7 +232,7 @@ func TestExportAndImport(t *testing.T) {
 		_, err := bank.GetAccount(s, "bob").Deposit(t.Context(), 1)
 		require.NoError(t, err)
 		edit(",10,", ",11,", ",20,", ",25,")
-		require.Regexp(t, `(?s)line 4 is kept: the state of "bob".*1 replaced, 1 unchanged, 1 kept`,
+		require.Regexp(t, `(?s)line 4 was not applied \(counted as kept\): the state of "bob".*1 replaced, 1 unchanged, 1 kept`,
 			siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
 		requireBalance(t, s, "ada", 11)
 		requireBalance(t, s, "bob", 21)

@@ -307,7 +307,7 @@ func (p program) changeDeadLetters(ctx context.Context, operator deadLetterAdmin
 	format := "dead letters dropped: %d\n"
 	if o.verb == "retry" {
 		change = operator.RetryDeadLetters
-		format = "retries ordered: %d. Run siloctl dead-letters to see which letters are left\n"
+		format = "retries requested: %d. Run siloctl dead-letters to see which dead letters remain\n"
 	}
 
 	if len(ids) > 0 {

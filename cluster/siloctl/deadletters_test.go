@@ -119,7 +119,7 @@ func TestDeadLetters(t *testing.T) {
 		require.Contains(t, said(exitUnhealthy, "drop --yes "+bob[:3]), "is not an id")
 
 		out, errs := letters(exitUnhealthy, "retry "+bob[:12]+" nope "+bob)
-		require.Contains(t, out, "retries ordered: 1.")
+		require.Contains(t, out, "retries requested: 1.")
 		require.Contains(t, errs, `"nope" is not an id`)
 
 		time.Sleep(time.Second)
@@ -158,11 +158,11 @@ func TestDeadLetters(t *testing.T) {
 
 		require.Contains(t, printed(exitHealthy, "drop --yes --all --method bank.Mailer.Send"), "dropped: 1")
 		fixed.Store(true)
-		require.Contains(t, printed(exitHealthy, "retry --all --kind shop.Mailer"), "retries ordered: 2")
+		require.Contains(t, printed(exitHealthy, "retry --all --kind shop.Mailer"), "retries requested: 2")
 
 		time.Sleep(time.Second)
 		require.Contains(t, printed(exitHealthy, "--kind Mailer"), "0 of 0 shown")
-		require.Contains(t, printed(exitHealthy, "retry --all"), "retries ordered: 0")
+		require.Contains(t, printed(exitHealthy, "retry --all"), "retries requested: 0")
 	})
 }
 

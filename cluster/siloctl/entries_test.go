@@ -103,7 +103,7 @@ func TestTheCheckFindsWhatTheSilosWouldRefuse(t *testing.T) {
 		require.Regexp(t, `line 3: the entry "z" has .*Nothing was stored`, siloctl(exitUnhealthy, "import", table, "--kind", "ads", "--entries"))
 
 		valid := fileWith(t, "all.jsonl", `{"kind":"Account","key":"ada","value":1}`+"\n"+`{"kind":"ordered","key":"a","tag":"t1","value":1}`)
-		require.Regexp(t, `(?s)line 2 is kept.*1 would be created, 0 replaced, 0 unchanged, 1 kept`, siloctl(exitHealthy, "import", valid, "--check"))
+		require.Regexp(t, `(?s)line 2 was not applied.*1 would be created, 0 replaced, 0 unchanged, 1 kept`, siloctl(exitHealthy, "import", valid, "--check"))
 		siloctl(exitHealthy, "import", valid, "--check", "--progress", filepath.Join(t.TempDir(), "missing", "progress"))
 		require.Contains(t, siloctl(exitHealthy, "import", valid, "--check", "--create"), "2 states can be imported")
 
@@ -142,7 +142,8 @@ func TestEntriesAreEditedBesideTheApplication(t *testing.T) {
 		require.NoError(t, ads.Remove(t.Context(), "d"))
 		require.NoError(t, ads.Set(t.Context(), "f", "Tokaji"))
 		edited := strings.NewReplacer("Rioja", "Rueda", "Cava", "Prosecco").Replace(table) + "g,Soave\n"
-		require.Regexp(t, `(?s)line 3 is kept.*line 5 is kept.*1 created, 1 replaced, 2 unchanged, 2 kept`, entries(exitUnhealthy, "ads", edited))
+		require.Regexp(t, `(?s)line 3 was not applied.*line 5 was not applied.*1 created, 1 replaced, 2 unchanged, 2 kept`,
+			entries(exitUnhealthy, "ads", edited))
 		require.Contains(t, siloctl(exitHealthy, "get", "ads"), `[{"key":"a","value":"Rueda"},{"key":"b","value":"Crémant"},{"key":"c","value":"=1+1"},`+
 			`{"key":"e","value":"Sekt"},{"key":"f","value":"Tokaji"},{"key":"g","value":"Soave"}]`)
 		require.Contains(t, entries(exitHealthy, "ads", edited, "--overwrite"), "1 created, 1 replaced, 4 unchanged")

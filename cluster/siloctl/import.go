@@ -298,7 +298,7 @@ func (in *importer) reportUnapplied(row files.Row, result cluster.PutResult, ear
 	}
 
 	in.summary.KeptLines = append(in.summary.KeptLines, row.Line)
-	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: %s %s\n", row.Line, in.subject(row), reason)
+	fmt.Fprintf(in.stderr, "siloctl: line %d was not applied (counted as kept): %s %s\n", row.Line, in.subject(row), reason)
 }
 
 // reportInDoubt prints what may have happened to a line that was sent, but whose value was not found afterwards.

@@ -52,7 +52,7 @@ func TestAnImportThatHasStoppedStoresNoLineTwice(t *testing.T) {
 		require.Contains(t, siloctl(exitHealthy, append(command, "--check")...), "46 would be created, 0 replaced, 254 unchanged, 1 kept")
 		said := siloctl(exitUnhealthy, append(command, "--from-line", "2")...)
 		requireBalance(t, s, "a0", 6)
-		require.Regexp(t, `(?s)line 2 is kept.*an earlier run.*46 created, 0 replaced, 254 unchanged, 1 kept`, said)
+		require.Regexp(t, `(?s)line 2 was not applied.*an earlier run.*46 created, 0 replaced, 254 unchanged, 1 kept`, said)
 		require.Contains(t, siloctl(exitUnhealthy, command...), "Delete it for a new import")
 		requireBalance(t, s, "a0", 6)
 

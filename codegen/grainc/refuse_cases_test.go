@@ -149,7 +149,7 @@ type N interface { grains.Observer; grains.Keyed[string]; Said(ctx context.Conte
 			"argument f of L.D: a function (func()) cannot be sent",
 			"method L.String has the name of something that each reference has: rename it, say to OnString",
 			"observer interface M is generic: declare an interface for each instance",
-			"N embeds both grains.Keyed and grains.Observer: a grain is called and answers, an observer is told; declare two interfaces",
+			"N embeds both grains.Keyed and grains.Observer: a grain replies to calls, but an observer only receives notifications; declare two interfaces",
 		}},
 	{"reminder", `type X interface {
 	grains.Keyed[string]

@@ -36,7 +36,7 @@ type L interface { grains.Observer; On(ctx context.Context, s string) }`, []stri
 type P struct { B int }
 type a struct { grains.Implements[X]; p grains.State[P] }
 //grain:dropped state X.p`, []string{
-		"method X.Refund is gone, so its calls that wait would not be made", "field P.A is gone", "state X.q is gone", "subscription X.OnSale is gone",
+		"method X.Refund is gone, so its pending calls would not be made", "field P.A is gone", "state X.q is gone", "subscription X.OnSale is gone",
 		"//grain:dropped state X.p, but the package still declares it",
 	}},
 	{"kinds", `type X interface { grains.Keyed[string]

@@ -103,7 +103,7 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 
 func (c *newCommand) check(p project) error {
 	if !validName.MatchString(p.name) || len(p.name) > maxNameLength {
-		return fmt.Errorf("%q cannot name an application. Begin with a letter, and use up to %d small letters, digits and single hyphens",
+		return fmt.Errorf("%q is not a valid application name. Begin with a letter, and use up to %d lowercase letters, digits and single hyphens",
 			p.name, maxNameLength)
 	}
 	if err := module.CheckImportPath(c.module); err != nil {

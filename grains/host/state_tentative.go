@@ -20,7 +20,7 @@ import (
 // planned attempt (plan.go) that has written a version. cell.reader is the last attempt that has only read the cell, and has then
 // released the lock early. Turnstile.Passed is true for it until it is known to be submitted or finished.
 
-var errYieldsToPlans = fmt.Errorf("the transaction gives way to transactions with a plan: %w", wire.ErrAborted)
+var errYieldsToPlans = fmt.Errorf("the transaction yielded to planned transactions: %w", wire.ErrAborted)
 
 // awaitReadable waits until the attempt that has the lock may read the cell, or update it. It waits in three cases, each with a
 // timeout:

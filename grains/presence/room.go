@@ -38,7 +38,7 @@ const (
 var (
 	errFull            = errors.New("the room has no capacity for another value. Try again later, or use more rooms")
 	errTooManyWatchers = errors.New("the room has no capacity for another watcher. Try again later, or use more rooms")
-	errTooManyValues   = errors.New("the principal shows too many values. Leave some rooms")
+	errTooManyValues   = errors.New("the principal has too many presence values. Leave some rooms")
 )
 
 func checkSize(value []byte) error {

@@ -33,7 +33,7 @@ var (
 		What: "the method fails, and the events of those keys wait",
 		Next: "Fix the cause. An event that fails too often becomes a dead letter",
 	}
-	warnNotAccepted     = &wire.Trouble{What: "no grain takes the events of some keys", Next: "Finish the upgrade, or find what keeps the grains busy"}
+	warnNotAccepted     = &wire.Trouble{What: "no grain is accepting the events of some keys", Next: "Finish the upgrade, or find what keeps the grains busy"}
 	warnDeadLetterFails = &wire.Trouble{
 		What: "an event cannot become a dead letter, and holds up its key",
 		Next: "Retry or drop dead letters with siloctl dead-letters",
@@ -113,7 +113,7 @@ func (d *deliverer) examine(findings *wire.Findings) {
 		}
 
 		labels := []string{"stream", r.stream, "method", method}
-		findings.Figure("martinelli_stream_delivered_total", "Events that a subscribed method has taken.", float64(r.delivered.Load()), labels...)
+		findings.Figure("martinelli_stream_delivered_total", "Events that were delivered to a subscribed method.", float64(r.delivered.Load()), labels...)
 		findings.Figure("martinelli_stream_failures_total", "Failed attempts of a subscribed method.", float64(r.failed.Load()), labels...)
 		findings.Figure("martinelli_stream_expired_total", "Times that events have expired before they were delivered.", float64(r.expiries.Load()), labels...)
 		findings.Figure("martinelli_stream_waiting", "Events that were read, and not delivered yet.", float64(waiting), labels...)

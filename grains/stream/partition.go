@@ -344,7 +344,7 @@ func (f *partitionDelivery) deliverWithRetries(ctx context.Context, q *keyQueue,
 			f.recordFailure(q, attempts, warnNotAccepted, err)
 			notAccepted++
 			if notAccepted == 8 && f.mayWarn() {
-				f.Logger.Warn("an event waits for a silo that takes it", slog.String("grain", grainID.String()),
+				f.Logger.Warn("an event waits for a silo to accept it", slog.String("grain", grainID.String()),
 					slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
 

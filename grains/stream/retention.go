@@ -48,7 +48,7 @@ func (r Retention) Fits(bytes int) error {
 }
 
 // ErrExpired means that events have expired before a reader got them. See [Topic.Events] and [Topic.OnExpired].
-var ErrExpired = errors.New("events have expired unread. Go on after the position that came with this error")
+var ErrExpired = errors.New("events expired before they were read. Resume after the position returned with this error")
 
 // orDeletedText is added to the error or log message for a marker (see doc.go) that has OrDeleted set.
 const orDeletedText = "or they were removed by a deletion that was too large to be recorded"

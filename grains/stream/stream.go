@@ -256,7 +256,7 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 
 func decode[E any](codec wire.Codec[E], e wire.Event) (zero E, _ error) {
 	if e.Mark == wire.MarkTooLarge {
-		return zero, fmt.Errorf("event %d exceeds Config.MaxMessage. Go on after it: %w", e.Position, wire.ErrTooLarge)
+		return zero, fmt.Errorf("event %d exceeds Config.MaxMessage. Resume after it: %w", e.Position, wire.ErrTooLarge)
 	}
 	return codec.Decode(e.Data)
 }

@@ -40,7 +40,7 @@ func (c Config) Observe(s Observed) (stop func() error, err error) {
 	refused := counter("grains.calls.refused", "{call}", "Calls that were not executed.")
 	pending := gauge("grains.oneway.pending", "{call}", "One-way calls on their way, or waiting for their turn.")
 	oneWay := counter("grains.oneway.calls", "{call}", "What became of one-way calls.")
-	dropped := counter("grains.messages.dropped", "{message}", "Messages between nodes that found no room, or nobody to take them.")
+	dropped := counter("grains.messages.dropped", "{message}", "Messages between nodes that were dropped for lack of capacity or of a receiver.")
 
 	if err := errors.Join(errs...); err != nil {
 		return nil, err

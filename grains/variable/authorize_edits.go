@@ -85,7 +85,7 @@ func sliceUnlessEmpty(s string) []string {
 
 var (
 	errUnreadableElement    = fmt.Errorf("the change is about an element that this build cannot read. Upgrade the silos: %w", wire.ErrNotExecuted)
-	errInsertWithoutContent = errors.New("the change inserts a place without content: send both in one change")
+	errInsertWithoutContent = errors.New("the change inserts a position without content: send both in one change")
 	errMissingContent       = errors.New("the change removes or moves what has not arrived: read the variable, and make the change again")
 	errCycle                = errors.New("the change attaches an insertion to itself, or to a later one")
 )

@@ -113,7 +113,7 @@ func fetchProbe[L sequence[L, V, C], V, C any](ctx context.Context, h base, q re
 	case probeErr != nil:
 		return shape, first, crdt.Signature{}, fmt.Errorf("variable %s: %w", h.id, probeErr)
 	case len(shape.Places) != 1:
-		return shape, first, crdt.Signature{}, fmt.Errorf("variable %s: %w: an answer with %d places", h.id, wire.ErrDecode, len(shape.Places))
+		return shape, first, crdt.Signature{}, fmt.Errorf("variable %s: %w: the reply has %d positions instead of one", h.id, wire.ErrDecode, len(shape.Places))
 	}
 
 	first, signature := h.idAllocator(ctx).Take(n)

@@ -53,7 +53,7 @@ func TestAnErasureDropsOwedCallsOnlyOnRequest(t *testing.T) {
 			if step == "deleting key 1 of 1" { // after the check
 				pay(ada.key)
 			}
-		}}, "it keeps durable calls")
+		}}, "it has pending durable calls")
 
 		refuses(ada.keys("Cubby"), cluster.EraseOptions{}, "--drop-calls. Nothing was deleted")
 		pay("another")

@@ -17,7 +17,7 @@ import (
 // id is still there.
 
 // errTakenOver is the error of all writes after another tab has opened the store.
-var errTakenOver = fmt.Errorf("another tab has opened the database while this page was away. Reload the page: %w", ErrInUse)
+var errTakenOver = fmt.Errorf("another tab opened the database while this page was in the back/forward cache. Reload the page: %w", ErrInUse)
 
 // storageFrame is the hidden iframe through which this page reaches IndexedDB, if it needs one. It needs no lock, because
 // WebAssembly has only one thread.

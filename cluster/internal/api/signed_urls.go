@@ -150,7 +150,7 @@ func unseal(key []byte, signature string, file wire.ID) (login signedLogin, _ er
 }
 
 func secretsError(err error) error {
-	return tryAgain("the addresses of files require a majority of the silos: " + wire.WithoutFate(err.Error()))
+	return tryAgain("signed file URLs require a majority of the silos: " + wire.WithoutFate(err.Error()))
 }
 
 // serveSignedURL answers a request for the signed URL of a file that the rules let the caller read.

@@ -18,7 +18,7 @@ var (
 	// ErrStopped means that a node accepts no more calls.
 	ErrStopped = fmt.Errorf("this node has stopped: %w", wire.ErrNotExecuted)
 	// ErrTold ends a one-way call whose outcome is reported to its caller. The outbox does not count that outcome.
-	ErrTold = errors.New("the caller is told")
+	ErrTold = errors.New("the outcome is reported to the caller")
 )
 
 // Outbox limits and counts a node's one-way calls that are in flight. The zero value is ready to use, and its methods may be

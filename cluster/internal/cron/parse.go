@@ -130,7 +130,7 @@ func (s *Schedule) readFields(parts []string) error {
 		parts = append([]string{"0"}, parts...)
 	case 6:
 	default:
-		return fmt.Errorf("it has %d fields, and needs minute, hour, day of the month, month and day of the week; seconds may stand in front", len(parts))
+		return fmt.Errorf("it has %d fields, but needs minute, hour, day of the month, month and day of the week, optionally preceded by seconds", len(parts))
 	}
 
 	var all [6]fieldValues

@@ -329,7 +329,7 @@ func (s *Store) Settle(ctx context.Context) error {
 
 	for n := range s.inDoubt {
 		if err := s.Blocks.Swap(ctx, keyOf(n), keepValue); err != nil {
-			return fmt.Errorf("settling a dead letter: %w", err)
+			return fmt.Errorf("resolving an in-doubt write of a dead letter: %w", err)
 		}
 		delete(s.inDoubt, n)
 	}
@@ -344,7 +344,7 @@ func (s *Store) Settle(ctx context.Context) error {
 // ledger refuses its write, or it finds in Keep that it has no lease.
 func (s *Store) Fence(ctx context.Context) error {
 	if err := s.Blocks.Swap(ctx, keyOf(0), keepValue); err != nil {
-		return fmt.Errorf("stopping the dead letters of removed silos: %w", err)
+		return fmt.Errorf("fencing off dead-letter writes from removed silos: %w", err)
 	}
 	return nil
 }

@@ -144,7 +144,7 @@ func (q *variableQueue) watch(t *task) {
 	}
 }
 
-var errStopped = fmt.Errorf("the write was stopped before its turn: %w", wire.ErrNotExecuted)
+var errStopped = fmt.Errorf("the write was cancelled while it was queued: %w", wire.ErrNotExecuted)
 
 func (q *variableQueue) write(t *task) {
 	if err := t.awaitSession(); err != nil {

@@ -176,7 +176,7 @@ func (c *comparison) comparePart(stored wire.PartSchema) {
 	mayBeRenamed := isMethod(stored) && c.renamesAreUnknown()
 	switch {
 	case !mayBeRenamed && !related(stored.Name, stored.Was, current.Name, current.Was):
-		c.report(Misreads, "%s %d of %s is stored as %s, and this build takes it for %s", stored.Is, stored.Number, c.current.Name, stored.Name, current.Name)
+		c.report(Misreads, "%s %d of %s is stored as %s, but this build reads it as %s", stored.Is, stored.Number, c.current.Name, stored.Name, current.Name)
 	case IsState(stored) && stored.Is != current.Is:
 		c.report(Misreads, "%s is stored as a %s", c.partName(), stored.Is)
 	case current.Version() < stored.OldestWritten():
@@ -269,7 +269,7 @@ func (c *comparison) compareFields(structName string, stored, current []wire.Fie
 		case related(a.Name, a.Was, current[i].Name, current[i].Was):
 			c.compareTypes(fmt.Sprintf("field %s.%s in %s", structName, current[i].Name, c.partName()), a.Type, current[i].Type)
 		default:
-			c.report(Misreads, "field %d of %s in %s is stored as %s, and this build takes it for %s",
+			c.report(Misreads, "field %d of %s in %s is stored as %s, but this build reads it as %s",
 				a.Number, structName, c.partName(), a.Name, current[i].Name)
 		}
 	}

@@ -24,7 +24,7 @@ var (
 	ErrPart     = errors.New("a read shows a part of a transaction")
 	ErrOrder    = errors.New("a read shows an effect without its cause")
 	ErrInvented = errors.New("a read shows what no committed transaction or deletion has done")
-	ErrBack     = errors.New("a region has gone back")
+	ErrBack     = errors.New("a region has reverted to an earlier state")
 	ErrLost     = errors.New("a committed transaction or deletion is lost")
 	ErrDiverged = errors.New("the regions end unequal")
 )

@@ -134,7 +134,7 @@ func (c *checker) explainTypeError(e load.Problem) load.Problem {
 	for _, l := range c.m.Lattices {
 		if name == "layout"+load.Upper(l.Name) {
 			e.Text += fmt.Sprintf(": a name of %s, which grainc does not read: do without it; "+
-				"a mutator returns &%s{…} with the deltas of its fields, and one that says nothing is as good as nil", load.GeneratedFile, l.Name)
+				"a mutator returns &%s{…} with the deltas of its fields, and an empty delta is equivalent to nil", load.GeneratedFile, l.Name)
 			return e
 		}
 	}

@@ -84,7 +84,7 @@ func (n *lockFileUpdater) renameFailed(e *lock.Entry) bool {
 var removalEffects = map[string]string{
 	"field":        "its stored values would not be read",
 	"state":        "its stored values would not be read",
-	"method":       "its calls that wait would not be made",
+	"method":       "its pending calls would not be made",
 	"subscription": "its position in the stream would be lost",
 	"variable":     "its stored values would not be read",
 	"stream":       "its stored events would not be read",

@@ -233,7 +233,7 @@ func (n *lockFileUpdater) lockArguments(i *Interface, m *Method, e *lock.Entry) 
 	}
 
 	if reordered(e.Arguments, names) {
-		n.reportBreaksData(m.Pos, "method %s.%s took (%s) and now takes (%s), so calls that wait would have their arguments mixed up: keep the order",
+		n.reportBreaksData(m.Pos, "method %s.%s took (%s) and now takes (%s), so pending calls would have their arguments mixed up: keep the order",
 			i.Name, m.Name, strings.Join(e.Arguments, ", "), strings.Join(names, ", "))
 	}
 
@@ -333,8 +333,8 @@ func (n *lockFileUpdater) numberErrors() {
 	n.assignJSONErrors(s)
 }
 
-// numberLattice numbers the fields of a CRDT struct (//crdt:lattice). No field may be removed, because replicas reject states with
-// unknown fields rather than lose their contents.
+// numberLattice numbers the fields of a CRDT struct (//crdt:lattice). No field may be removed, because stored states may still
+// contain its data.
 func (n *lockFileUpdater) numberLattice(l *LatticeStruct) {
 	s := n.f.Section("lattice " + l.Name)
 	s.First = 2 // the number 1 is taken by the version in the encoding of a lattice

@@ -30,7 +30,8 @@ func (c *checker) readObserver(t *types.TypeName) {
 
 	if _, isGrainInterface := load.KeyOf(t.Type()); isGrainInterface {
 		c.report(t.Pos(),
-			"%s embeds both grains.Keyed and grains.Observer: a grain is called and answers, an observer is told; declare two interfaces", t.Name())
+			"%s embeds both grains.Keyed and grains.Observer: a grain replies to calls, but an observer only receives notifications; "+
+				"declare two interfaces", t.Name())
 		return
 	}
 

@@ -28,18 +28,20 @@ func (e *Unknown) Error() string {
 // Kept is the error for a rename whose old name is still declared, and is not renamed itself.
 type Kept struct{ Was string }
 
-func (e *Kept) Error() string { return e.Was + " is there still" }
+func (e *Kept) Error() string { return e.Was + " is still declared" }
 
 // Twice is the error for a rename whose old name the declaration Other also claims.
 type Twice struct{ Was, Other string }
 
-func (e *Twice) Error() string { return fmt.Sprintf("%s is what %s was called, too", e.Was, e.Other) }
+func (e *Twice) Error() string {
+	return fmt.Sprintf("%s is also the former name of %s", e.Was, e.Other)
+}
 
 // Swapped is the error for renames that form a cycle. The lock file would have the same names before and after, so nothing could
 // tell whether they were already applied.
 type Swapped struct{ Names []string }
 
-func (e *Swapped) Error() string { return strings.Join(e.Names, ", ") + " change names" }
+func (e *Swapped) Error() string { return strings.Join(e.Names, ", ") + " swap names" }
 
 // Both is the error for a rename where both names have entries, and the old one is no longer declared. It is then impossible to
 // tell whether the rename was already applied.

@@ -48,7 +48,7 @@ func (h *Host) Examine(f *wire.Findings) {
 
 	for _, sub := range h.openSubscriptions() {
 		sub.failing.Report(f, wire.Trouble{
-			Area: wire.AreaView, Name: parseInstanceID(sub.node).node, What: "this silo cannot follow it, so its readers wait or see an old state",
+			Area: wire.AreaView, Name: parseInstanceID(sub.node).node, What: "this silo cannot subscribe to it, so its readers wait or see stale data",
 			Next: "Check with siloctl flow where it runs, and whether that silo is reachable and has the same build",
 		})
 	}
@@ -122,7 +122,7 @@ func (h *Host) maintainBroken() map[string]brokenNode {
 	return broken
 }
 
-var errPartial = errors.New("their replicas may be out of reach")
+var errPartial = errors.New("their replicas may be unreachable")
 
 // setPartial records whether the source lacks variables that are unreachable. The caller holds s.mu.
 func (s *operatorInstance) setPartial(partial bool) {

@@ -170,7 +170,7 @@ func (s *operatorInstance) startIngress(ctx context.Context) error {
 		if err := s.runIngress(ctx, dataOrigin); err != nil && ctx.Err() == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.fail(fmt.Errorf("following %s: %w", info.Name, err))
+			s.fail(fmt.Errorf("subscribing to %s: %w", info.Name, err))
 		}
 	})
 

@@ -108,7 +108,7 @@ func (h *Host) reachable(kind string, unanswered int) bool {
 }
 
 func unreachableError(kind string) error {
-	return fmt.Errorf("variables of %s are out of reach: start the silos that are down, or remove them", kind)
+	return fmt.Errorf("variables of %s are unreachable: start the silos that are down, or remove them", kind)
 }
 
 func (r variableOrigin) fetchMissing(ctx context.Context) bool {

@@ -107,7 +107,7 @@ func (s *scheduler) start() error {
 
 		for _, p := range s.processes {
 			if err := s.followJobKeys(p, record.Name, p.kind.Of); err != nil {
-				return fmt.Errorf("following the variables of process %s: %w", p.name, err)
+				return fmt.Errorf("subscribing to the variables of process %s: %w", p.name, err)
 			}
 		}
 

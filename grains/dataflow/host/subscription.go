@@ -188,7 +188,7 @@ func (sub *subscription) run(ctx context.Context) {
 
 			if !failing && ctx.Err() == nil && delay > sub.timing.backoff/4 {
 				failing = true
-				sub.log.Warn("the output of an operator cannot be followed yet", "node", parseInstanceID(sub.node).node, "error", err)
+				sub.log.Warn("cannot subscribe to an operator's output yet", "node", parseInstanceID(sub.node).node, "error", err)
 			}
 
 			sub.sleep(ctx, delay)

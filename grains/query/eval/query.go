@@ -273,7 +273,7 @@ func (q *Query) setAfter(json []byte) error {
 	text, hasPrefix := strings.CutPrefix(text, cursorPrefix)
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if !hasPrefix || err != nil || len(b) < cursorHeaderLen || binary.BigEndian.Uint32(b) != q.signature || !q.declared.accepts(string(b[cursorHeaderLen:])) {
-		return invalidQuery("after", "this is not the next of a page with this order and these fields. Start again with the first page")
+		return invalidQuery("after", "this is not the next-page cursor of a query with this order and these fields. Start again with the first page")
 	}
 
 	q.after = cursor{string(b[cursorHeaderLen:]), binary.BigEndian.Uint32(b[4:])}

@@ -233,8 +233,8 @@ func (s *supervisor) checkFiles(dir string, standalone bool) error {
 		// The file is lost if its link is gone too. If its whole directory is gone, only another server could supply the
 		// stream.
 		if !exists(linkPath(dir, name)) || standalone && !exists(filepath.Join(dir, path.Dir(name))) {
-			return fmt.Errorf("a file of the streams is missing: %w. Put it back, restore a backup, "+
-				"or replace this silo if others have the events. To go on without what the file had, remove the list %s", err, listPath(dir))
+			return fmt.Errorf("a stream storage file is missing: %w. Put it back, restore a backup, "+
+				"or replace this silo if others have the events. To continue without the file's contents, remove the list %s", err, listPath(dir))
 		}
 
 		if canRestore(dir, name, listed, standalone) {
@@ -245,15 +245,15 @@ func (s *supervisor) checkFiles(dir string, standalone bool) error {
 	}
 
 	if err := s.quarantine(dir, inconsistent); err != nil {
-		return fmt.Errorf("set aside files of the streams: %w", err)
+		return fmt.Errorf("quarantine stream storage files: %w", err)
 	}
 
 	for _, name := range missing {
 		file := filepath.Join(dir, name)
-		s.site.Logger.Warn("a file of the streams is missing after a crash, and is put back", slog.String("file", file))
+		s.site.Logger.Warn("restoring a stream storage file that is missing after a crash", slog.String("file", file))
 		index := filepath.Join(dir, streamDir(name), "msgs", "index.db") // NATS rebuilds it from the files
 		if err := errors.Join(os.RemoveAll(index), os.Link(linkPath(dir, name), file), syncPath(filepath.Dir(file), true)); err != nil {
-			return fmt.Errorf("put back a file of the streams: %w", err)
+			return fmt.Errorf("restore a stream storage file: %w", err)
 		}
 	}
 
@@ -278,8 +278,8 @@ func (s *supervisor) quarantine(dir string, names []string) error {
 		}
 	}
 
-	s.site.Logger.Warn("files of the streams are missing after a crash, and are set aside because they may not fit the others. "+
-		"Keep them until you know that no event is lost",
+	s.site.Logger.Warn("stream storage files are missing after a crash. Their copies were quarantined, because they may be inconsistent "+
+		"with the other files. Keep them until you are sure that no events were lost",
 		slog.Any("files", names), slog.String("directory", quarantineDir))
 
 	return errors.Join(syncPath(quarantineDir, true), syncPath(filepath.Dir(dir), true))

@@ -135,12 +135,12 @@ func (s *supervisor) lowerQuorum(remaining int) error {
 
 	if remaining == 1 {
 		if err := s.startHelperServer(); err != nil {
-			return fmt.Errorf("go on without the other servers: %w", err)
+			return fmt.Errorf("lower the quorum to continue without the other servers: %w", err)
 		}
 	}
 
 	if err := s.rescue(remaining); err != nil {
-		return fmt.Errorf("go on without the other servers: %w", err)
+		return fmt.Errorf("lower the quorum to continue without the other servers: %w", err)
 	}
 
 	s.local.lastRescue, s.local.quorum = time.Now(), remaining

@@ -111,7 +111,7 @@ func decodeShare(b []byte) (s view.Share, err error) {
 	var complete slotsRead
 	err = consumeShare(b, &s, &complete)
 	if err == nil && !complete {
-		err = errors.New("a share without its slots")
+		err = errors.New("the share lacks its complete set of slots")
 	}
 
 	return s, err

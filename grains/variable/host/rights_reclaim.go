@@ -107,7 +107,7 @@ func (rm *rightsManager) fetchFromAll(ctx context.Context, t target, stores []st
 		group.Go(func() error {
 			m, _ := memberOf(t.placement.view, view.SiloID(store))
 			if !isUp(t.placement.view, view.SiloID(store)) {
-				return fmt.Errorf("store %s at %s is down, and may know what was taken: start it, or remove it", store, m.Addr)
+				return fmt.Errorf("store %s at %s is down, and may have a record of rights that were used: start it, or remove it", store, m.Addr)
 			}
 			if _, err := rm.exchange.pullFrom(ctx, t, m.ID, wire.One, hash); err != nil {
 				return fmt.Errorf("cannot fetch the counter from silo %s: %v", m.Addr, err)

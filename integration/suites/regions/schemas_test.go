@@ -26,7 +26,7 @@ import (
 )
 
 // conflict is what a region with the build stock says about eu with the build cents.
-const conflict = `in region "eu", field 3 of Item in the value of variable items is stored as Cents, and this build takes it for Stock`
+const conflict = `in region "eu", field 3 of Item in the value of variable items is stored as Cents, but this build reads it as Stock`
 
 var tea = cents.Item{Name: "Tea", Cents: 300}
 
@@ -151,7 +151,7 @@ func TestAConflictOfSchemasIsAWarningBeforeAnyWrite(t *testing.T) {
 		eu := w.start("eu", 1, withBuild(cents.Grains()))
 		us := w.start("us", 1, withBuild(stock.Grains()))
 		us.awaitWarning(conflict)
-		eu.awaitWarning("is stored as Stock, and this build takes it for Cents")
+		eu.awaitWarning("is stored as Stock, but this build reads it as Cents")
 		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
 		w.awaitTotal(1, us)
 

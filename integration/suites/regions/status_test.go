@@ -189,7 +189,7 @@ func TestAGlobalFamilyIsDropped(t *testing.T) {
 
 		eu.stop(0)
 		require.NoError(t, eu.restart(0, without("comments")))
-		eu.awaitWarning("comments: this global variable is in no build")
+		eu.awaitWarning("comments: no build declares this global variable")
 		w.cut("us", "asia")
 		asia := w.start("asia", 1, without("comments"))
 		asia.awaitWarning("siloctl drop-global")

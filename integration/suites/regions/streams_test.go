@@ -57,7 +57,7 @@ func TestAVariableThatNoStreamCarriesIsATrouble(t *testing.T) {
 
 		w.locked(func() { w.delay = 400 * time.Millisecond })
 		us := w.start("us", 1, balanced(4*time.Second))
-		us.awaitWarning("keep an answer open for longer")
+		us.awaitWarning("keep responses open for longer")
 		w.locked(func() { w.delay = 0 })
 		w.awaitTotal(12, us)
 		us.awaitHealth()

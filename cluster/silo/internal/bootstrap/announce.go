@@ -19,7 +19,7 @@ func (s *Joiner) Announce() {
 
 	s.announced = true
 	// Chore registers a health warning, which is shown while failing.Note keeps recording errors.
-	failing := s.Health.Chore("discovery", "the silo cannot announce itself, so others find it only if somebody else names it",
+	failing := s.Health.Chore("discovery", "the silo cannot announce itself, so other silos can find it only if another source lists it",
 		"See whether it may write to the source of Config.Join")
 	s.Life.Go(func() {
 		for lastLogged, delay := "", time.Second; ; delay = backoff.Next(delay, maxAnnounceDelay) {
@@ -37,7 +37,7 @@ func (s *Joiner) Announce() {
 
 			if text := err.Error(); text != lastLogged {
 				lastLogged = text
-				s.Self.Log.Warn("this silo cannot announce itself: others find it only if somebody else names it", "error", err)
+				s.Self.Log.Warn("this silo cannot announce itself: other silos can find it only if another source lists it", "error", err)
 			}
 
 			if !backoff.Sleep(s.Life.Context(), delay) {

@@ -232,8 +232,8 @@ func (e *erasure) checkNoPendingWork(ctx context.Context, k *records.Kind, id wi
 		return err
 	}
 	if calls, _ := e.Letters.Of([]wire.ID{id}); len(calls) > 0 {
-		return refusal{fmt.Errorf("a durable call from or to it is the dead letter %s, and may be owed to others. "+
-			"Retry it with siloctl dead-letters, or give it up with --drop-calls", slices.Min(calls))}
+		return refusal{fmt.Errorf("a durable call from or to it is the dead letter %s, and others may depend on that call. "+
+			"Retry it with siloctl dead-letters, or discard it with --drop-calls", slices.Min(calls))}
 	}
 
 	return nil
@@ -352,7 +352,8 @@ func (e *erasure) readVersions(ctx context.Context, k *records.Kind, id wire.ID,
 				refusal{errors.New("that is not a run, but the queue of a limit, in which runs may be waiting. It is deleted automatically when it is idle")}
 		case number == wire.ReminderState && !e.request.DropCalls && e.hasPendingCalls(k, id, value):
 			return nil,
-				refusal{errors.New("it keeps durable calls, which may be owed to others. Wait until siloctl get shows none, or give them up with --drop-calls")}
+				refusal{errors.New("it has pending durable calls, which others may depend on. " +
+					"Wait until siloctl get shows none, or discard them with --drop-calls")}
 		case !version.IsZero():
 			stored = append(stored, commit.Read{Key: key, Version: version})
 		}

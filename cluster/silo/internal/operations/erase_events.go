@@ -36,8 +36,8 @@ func (e *erasure) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck boo
 	}
 
 	e.Deleted += done.Events
-	e.Remains = append(e.Remains, fmt.Sprintf("the events of %s are deleted, but their bytes may stay in the files of their provider, and in the tables "+
-		"around grains that have published them in transactions. See \"Delete events\" in docs/publish.md", topic.Kind()))
+	e.Remains = append(e.Remains, fmt.Sprintf("the events of %s are deleted, but their bytes may remain in the files of their provider, "+
+		"and in the ledger's database files if grains published them in transactions. See \"Delete events\" in docs/publish.md", topic.Kind()))
 
 	var affected []commit.StateKey
 	e.Ledgers.Ledger.Records(func(w commit.Write) {

@@ -141,8 +141,8 @@ func describeLink(l region.Status) (state, problem, advice string) {
 	case cause != 0 && cause != commit.LinkUnreachable && cause != commit.LinkTrimmed:
 		return trouble.LinkPaused, "its link is paused", fmt.Sprintf("The cause: %.500s", l.Pause.Text)
 	case l.Stuck:
-		return trouble.LinkPaused, "each stream ends before a part of its states has passed",
-			"Let the proxies and load balancers before that region keep an answer open for longer, until this region has caught up"
+		return trouble.LinkPaused, "the state transfer keeps being interrupted at the same point",
+			"Let the proxies and load balancers in front of that region keep responses open for longer, until this region has caught up"
 	case l.States || cause == commit.LinkTrimmed:
 		return trouble.LinkCatchingUp, "this region fetches its states", "This resolves by itself. If it begins again and again, raise Region.LogBytes there"
 	case !l.Heard:
@@ -192,7 +192,7 @@ func (s *Regions) examine(f *wire.Findings) {
 
 	for _, kind := range r.Families {
 		if !r.IsDropped(kind) && !s.Builds.Anywhere(kind) {
-			report(kind, "this global variable is in no build, so links pause when its data must travel",
+			report(kind, "no build declares this global variable, so links pause when its data must be replicated",
 				"Declare it again, or delete it in all regions with siloctl drop-global", time.Time{})
 		}
 	}

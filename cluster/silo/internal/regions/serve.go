@@ -64,7 +64,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = controller.SetReadDeadline(time.Now().Add(bodyTimeout))
 	request, err := io.ReadAll(http.MaxBytesReader(w, r.Body, region.MaxRequest))
 	if err != nil || sumOf(request) != callerHandshake.sum {
-		http.Error(w, "the body is not that of the header", http.StatusBadRequest)
+		http.Error(w, "the request body does not match the checksum in the header", http.StatusBadRequest)
 		return
 	}
 

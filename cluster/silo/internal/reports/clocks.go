@@ -30,7 +30,7 @@ func (s *Reporter) pollClocks() {
 			return nil
 		}
 
-		f.Figure("martinelli_clock_ahead_seconds", "How far the silo's clock is ahead of the middle one of the silos around it.", own.Ahead.Seconds())
+		f.Figure("martinelli_clock_ahead_seconds", "How far the silo's clock is ahead of the median clock of its neighbourhood.", own.Ahead.Seconds())
 		if own.Wrong() {
 			direction := "ahead"
 			if own.Ahead < 0 {
@@ -39,7 +39,7 @@ func (s *Reporter) pollClocks() {
 
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaSilo, Name: trouble.ClockName, What: "the clock is more than a second off the other silos' clocks",
-				Next:  "Set it, and keep it right with NTP: reminders tick by it, and of two values of a register the one with the later time counts",
+				Next:  "Correct it, and keep it synchronized with NTP: reminders depend on it, and in a register the value with the later timestamp wins",
 				Cause: fmt.Sprintf("the clock of %s is %.1f s %s", s.Self.Addr, math.Abs(own.Ahead.Seconds()), direction),
 			})
 		}
