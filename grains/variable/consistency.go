@@ -51,8 +51,8 @@ func WithLevel(ctx context.Context, l Level) context.Context {
 var ErrBehind = wire.ErrBehind
 
 // ErrSessionLost means that a read or a write in a session was not executed, because the session used the variable before the
-// cluster was restored from a backup. With linked regions, it can also mean that no region has the session's writes of [Global]
-// variables any more. Retrying does not help: start a new session. It is an [ErrBehind] too.
+// cluster was restored from a backup. With linked regions, it can also mean that no linked region has the session's writes of
+// [Global] variables any more. Retrying does not help: start a new session. It is an [ErrBehind] too.
 var ErrSessionLost = wire.ErrSessionLost
 
 // Session remembers what was read and written, for up to 10,000 variables. Each variable takes about 30 bytes plus its name. The

@@ -15,7 +15,8 @@ import (
 // has ended if the region knows that origin and it is not a source: its cluster was restored, replaced or removed. Each region
 // reports its sources and its ended origins to the others, together with its vector. An entry is lost if every linked region has
 // reported that the entry's origin has ended, that it lacks the entry, and that it has no source outside those regions. None of
-// them can get the entry later, because the first to get it would have to receive it from one that already has it.
+// them can get the entry later, because the first to get it would have to receive it from one that already has it. That
+// holds until an administrator links a removed region again. The other regions learn of that only from the next report.
 //
 // Reports may be old. But a report from before an origin began cannot name that origin, so the writes of a cluster that this
 // region has had no contact with never count as lost. A region of an earlier release reports nothing, and so keeps tokens waiting.

@@ -109,7 +109,7 @@ func TestNoBuiltInVariableIsWrittenBesideAnEarlierRelease(t *testing.T) {
 		eu.awaitWarning("revocations are not exchanged")
 		for _, kind := range []string{"martinelli.logins", "martinelli.revocations"} {
 			_, err := builtIn(kind).At(eu.silos[0], "").Len(w.ctx)
-			require.ErrorContains(t, err, "has yet to take the variable as global")
+			require.ErrorContains(t, err, "has not yet registered the variable as global")
 		}
 
 		deploy(true)

@@ -1,6 +1,7 @@
 package regions
 
 import (
+	"context"
 	"net/http"
 	"os"
 	"strings"
@@ -93,7 +94,52 @@ func TestATokenWhoseWritesAreLost(t *testing.T) {
 		us.requireRefused(lost, http.StatusGone, "SessionLost")
 		_, err := Total.On(us).Value(variable.WithSession(w.ctx, must(variable.ResumeSession(lost))))
 		require.ErrorIs(t, err, variable.ErrSessionLost)
+
+		hurried, cancel := context.WithTimeout(w.ctx, 50*time.Millisecond)
+		defer cancel()
+		_, err = Total.On(us.silos[0]).Value(variable.WithSession(hurried, must(variable.ResumeSession(lost))))
+		require.ErrorIs(t, err, variable.ErrSessionLost, "with a short deadline")
+
 		us.tokenOf(0, `{"add": ["z"]}`, arrived)
+	})
+}
+
+// The followers get the ledger's entries late, so they still list the token's region as removed.
+func TestATokenIsNotLostOnceItsRegionIsLinkedAgain(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1), w.start("us", 3)
+		eu.comment("first", 1)
+		w.awaitTotal(1, us)
+		w.cut("eu", "us")
+		token := eu.tokenOf(0, `{"add": ["x"]}`, "new")
+
+		for _, offset := range []int{1, 2} {
+			late := (us.leader() + offset) % 3
+			read := func() int {
+				return us.request(late, http.MethodGet, "/variables/visits", "", sessionHeader, token).Code
+			}
+
+			require.NoError(t, us.operator.RemoveRegion(w.ctx, "eu"))
+			require.Equal(t, http.StatusGone, read())
+
+			us.network.Messages.Tamper(func(_, to string, s actor.Service) (bool, time.Duration) {
+				if to == us.silos[late].Addr() && s != link.ServiceVariables {
+					return false, 200 * time.Millisecond
+				}
+				return false, 0
+			})
+
+			require.NoError(t, us.operator.RelinkRegion(w.ctx, "eu"))
+			require.Equal(t, http.StatusServiceUnavailable, read())
+
+			us.network.Messages.Tamper(nil)
+			time.Sleep(time.Second) // for the messages that are delayed
+		}
+
+		w.heal()
+		w.eventually("the token works", func() bool {
+			return us.request(0, http.MethodGet, "/variables/visits", "", sessionHeader, token).Code == http.StatusOK
+		})
 	})
 }
 

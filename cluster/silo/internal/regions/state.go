@@ -27,13 +27,15 @@ const (
 	defaultWait = 10 * time.Second
 	// replyReserve is the minimum part of its caller's time that a wait leaves unused. The caller may ask each replica in turn.
 	replyReserve = 100 * time.Millisecond
+	// confirmRetryDelay is the delay before the leader is asked again whether the writes of a token are lost.
+	confirmRetryDelay = 100 * time.Millisecond
 )
 
 var (
 	errCatchingUp = fmt.Errorf("the region is fetching its global variables. Try again: %w", wire.ErrNotExecuted)
 	errJoining    = fmt.Errorf("the region is new or restored, and has not caught up with the others. Try again, or see siloctl status: %w",
 		wire.ErrNotExecuted)
-	errNoRegion = fmt.Errorf("the ledger has yet to take the variable as global. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
+	errNoRegion = fmt.Errorf("the ledger has not yet registered the variable as global. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
 	errBehind   = fmt.Errorf("writes of another region have not arrived: %w: %w", wire.ErrNotExecuted, wire.ErrBehind)
 	errOutage   = fmt.Errorf("the writes of the token may be only on silos that are down. Start those, or remove them: %w: %w",
 		wire.ErrNotExecuted, wire.ErrBehind)
@@ -112,12 +114,18 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 			timeout = time.After(maxWait(ctx))
 		}
 
-		if s.hasLostOwnWrites(ctx, st, wanted) {
-			return 0, wire.ErrSessionLost
+		var retry <-chan time.Time
+		if seemsLost(&st.Region, wanted) {
+			if s.confirmLoss(ctx, wanted) {
+				return 0, wire.ErrSessionLost
+			}
+			retry = time.After(confirmRetryDelay)
 		}
 
 		select {
 		case <-st.replaced:
+			continue
+		case <-retry:
 			continue
 		case <-timeout:
 		case <-ctx.Done():
@@ -191,7 +199,7 @@ func maxWait(ctx context.Context) time.Duration {
 func (s *Regions) checkUsable(st *state, kind string, wanted commit.Vector) error {
 	switch {
 	// Contradicts means that the ledger has different writes under the same numbers, because a ledger has been rolled back.
-	case len(wanted) > 0 && (st.Contradicts(wanted) != nil || region.NeverGets(&st.Region, wanted)):
+	case len(wanted) > 0 && st.Contradicts(wanted) != nil:
 		return wire.ErrSessionLost
 	case len(wanted) > 0 && !st.Has().Covers(wanted):
 		return errBehind
@@ -214,17 +222,32 @@ func (s *Regions) checkUsable(st *state, kind string, wanted commit.Vector) erro
 	return nil
 }
 
-// hasLostOwnWrites reports whether a token has writes of this very cluster that its ledger lacks, because the silos have started
-// from copies of their directories. It asks the leader, because this silo's replica may merely be behind.
-func (s *Regions) hasLostOwnWrites(ctx context.Context, st *state, wanted commit.Vector) bool {
-	own := st.ID.Origin()
-	if !st.Founded || wanted.Of(own) <= st.Has().Of(own) {
+// confirmLoss reports whether the writes of a token still seem lost after this silo has caught up with the ledger's leader. Its
+// replica may merely have lacked the writes, or the news that their region is linked again. Without an answer, it returns false.
+func (s *Regions) confirmLoss(ctx context.Context, wanted commit.Vector) bool {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, max(maxWait(ctx), time.Until(deadline)/2)) // maxWait leaves nothing of a short deadline
+		defer cancel()
+	}
+
+	if _, err := s.CatchUp(ctx); err != nil {
 		return false
 	}
 
-	_, err := s.CatchUp(ctx)
-	r := s.Ledger.Region()
-	return err == nil && wanted.Of(own) > r.Has().Of(own)
+	current := s.Ledger.Region()
+	return seemsLost(&current, wanted)
+}
+
+// seemsLost reports whether a replica of the ledger lacks writes that no linked region will send. A cluster lacks its own writes if
+// its silos have started from copies of their directories.
+func seemsLost(r *commit.Region, wanted commit.Vector) bool {
+	if len(wanted) == 0 || !r.Founded {
+		return false
+	}
+
+	own := r.ID.Origin()
+	return wanted.Of(own) > r.Has().Of(own) || region.NeverGets(r, wanted)
 }
 
 // AwaitView returns when a view may be read. A view that is computed from a global variable waits while the region is new or

@@ -24,6 +24,7 @@ type history struct {
 
 	// removedUntil has, by name, the position at which a removed region was last linked again, or stillRemoved.
 	removedUntil map[string]uint64
+	relinkedAt   uint64 // the last position at which any region was linked again
 
 	restoredFrom *linked.Backup // may be nil
 	joining      joining
@@ -82,6 +83,7 @@ func (h *history) followRemovals(others []commit.LinkedRegion, pos uint64) {
 			h.removedUntil[name] = stillRemoved
 		} else if h.removedUntil[name] == stillRemoved {
 			h.removedUntil[name] = pos
+			h.relinkedAt = pos
 		}
 	}
 }
@@ -89,6 +91,11 @@ func (h *history) followRemovals(others []commit.LinkedRegion, pos uint64) {
 // hasRemovedSince reports whether the ledger has listed a region as removed at a position, or at any later one.
 func (h *history) hasRemovedSince(r *linked.Region, pos uint64) bool {
 	return h.removedUntil[r.Name] > pos
+}
+
+// hasRelinkedSince reports whether the ledger has linked a removed region again after a position.
+func (h *history) hasRelinkedSince(pos uint64) bool {
+	return h.relinkedAt > pos
 }
 
 // follow implements linked.Config.Committed.

@@ -69,7 +69,8 @@ func (w *world) useToken(p *linked.Process) {
 		return
 	}
 
-	applied := appliedByAll(p.Cluster)
+	region := p.Cluster.Ledger().Region()
+	start := ledgerState{pos: p.Cluster.Ledger().Pos(), has: region.Has()}
 
 	var err error
 	if model.OneIn(3) {
@@ -79,18 +80,14 @@ func (w *world) useToken(p *linked.Process) {
 	}
 
 	if errors.Is(err, variable.ErrSessionLost) {
-		w.checkLoss(p, t, applied)
+		w.checkLoss(p, t, start)
 	}
 }
 
-// appliedByAll returns the position of the ledger that all serving silos of a cluster have reached.
-func appliedByAll(c *linked.Cluster) uint64 {
-	pos := c.Ledger().Pos()
-	for _, p := range c.Serving() {
-		pos = min(pos, p.Applied())
-	}
-
-	return pos
+// ledgerState is what a cluster had committed at some time.
+type ledgerState struct {
+	pos uint64
+	has commit.Vector
 }
 
 // readInSession reads the write of a token. A read that succeeds must show it.
@@ -135,25 +132,29 @@ func missingEntries(t *token, clusters []*linked.Cluster) commit.Vector {
 	})
 }
 
-// checkLoss checks a silo's claim that no region has the writes of a token any more. A region does not count if the silo's
-// cluster has listed it as removed since the position applied, which all its silos had reached when the operation began.
-func (w *world) checkLoss(p *linked.Process, t *token, applied uint64) {
+// checkLoss checks a silo's claim that no region has the writes of a token any more. The claim must have been true at some time
+// since the start of the operation. So a region does not count if the silo's cluster has listed it as removed since then.
+func (w *world) checkLoss(p *linked.Process, t *token, start ledgerState) {
 	w.Count("a token has lost writes")
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
+	// A removed region may have been linked again after the claim, and may have sent the writes to the silo's own cluster.
+	mayHaveArrivedLater := w.histories[p.Cluster].hasRelinkedSince(start.pos)
+
 	// A restore may bring writes back, so a later restored cluster does not count either. Nor does a cluster that has replaced the
 	// silo's own, because the two are never linked.
 	linkedClusters := slices.DeleteFunc(w.current(), func(c *linked.Cluster) bool {
-		isRemoved := w.histories[p.Cluster].hasRemovedSince(c.Region, applied)
+		isRemoved := w.histories[p.Cluster].hasRemovedSince(c.Region, start.pos)
 		isRestoredLater := w.histories[c].restoredFrom != nil && c.Began.After(p.Cluster.Began)
 		isSuccessor := c.Region == p.Cluster.Region && c != p.Cluster
 
-		return isRemoved || isRestoredLater || isSuccessor
+		return isRemoved || isRestoredLater || isSuccessor || c == p.Cluster && mayHaveArrivedLater
 	})
 
-	if len(missingEntries(t, linkedClusters)) == 0 {
+	wasMissingAtStart := func(s commit.Serial) bool { return start.has.Of(s.Origin) < s.Number }
+	if !slices.ContainsFunc(missingEntries(t, linkedClusters), wasMissingAtStart) {
 		w.Fail("tokens", "%v says that the writes of %v are lost, but the regions have them", p.Run, t)
 	}
 }
