@@ -447,9 +447,13 @@ func (c Config) checkPorts(addrs []string) error {
 	ports := map[string]string{} // silo addresses, by the address of their Raft logs
 	for _, addr := range append(slices.Clone(addrs), c.Listen) {
 		logAddr, err := address.OfLog(addr)
+		if err != nil && addr == c.Listen {
+			return &ConfigError{"Listen", err.Error()}
+		}
 		if err != nil {
 			return &ConfigError{"Join", err.Error()}
 		}
+
 		ports[logAddr] = addr
 	}
 

@@ -182,6 +182,13 @@ func TestConfigsThatCannotWork(t *testing.T) {
 		require.Equal(t, name, wrong.Field)
 	}
 
+	for _, listen := range []string{"127.0.0.1:0", "127.0.0.1:65535"} {
+		_, err := silo.Start(within(t, 10*time.Second), silo.Config{Listen: listen})
+		var wrong *silo.ConfigError
+		require.ErrorAs(t, err, &wrong, listen)
+		require.Equal(t, "Listen", wrong.Field)
+	}
+
 	for _, c := range []cluster.Config{{Silos: "10.0.0.1:7930"}, {Silos: "127.0.0.1:7930", Listen: ":0"}} {
 		_, err := cluster.Connect(within(t, 10*time.Second), c)
 		var wrong *cluster.ConfigError
