@@ -152,21 +152,20 @@ func (n *Network) Step(i int) ([]Fired, error) {
 		return n.takeFired(), err
 	}
 
+	pending := 0
 	for _, e := range n.edges {
 		if len(e.queue) == 0 {
 			continue
 		}
 
-		i--
-		if i >= 0 {
-			continue
+		if pending == i {
+			err := n.deliver(e)
+			return n.takeFired(), err
 		}
-
-		err := n.deliver(e)
-		return n.takeFired(), err
+		pending++
 	}
 
-	return nil, fmt.Errorf("flow: Step asks for pending edge number %d of %d", i+n.Pending(), n.Pending())
+	return nil, fmt.Errorf("flow: Step asks for pending edge number %d of %d", i, pending)
 }
 
 // Run delivers all changes, and returns which nodes fired since the last Step or Run, in order. Afterwards every

@@ -269,6 +269,10 @@ func TestNetworkDetectsRepetitionsAndGaps(t *testing.T) {
 	require.Nil(t, n.Node("nobody"))
 	_, err = n.Step(0)
 	require.ErrorContains(t, err, "pending edge number 0 of 0")
+
+	require.NoError(t, n.Push("source", 4, nil))
+	_, err = n.Step(-1)
+	require.ErrorContains(t, err, "pending edge number -1 of")
 }
 
 func TestGateTakesEachChangeOnceAndInOrder(t *testing.T) {
