@@ -70,6 +70,11 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, branch *link.Bra
 
 	a.scheduler.lock()
 	c := a.states.find(field.Number())
+	if c == nil { // the field belongs to an instance that has been replaced
+		a.scheduler.unlock()
+		return a.doom(branch, field, errAttemptOver)
+	}
+
 	cachedVersion, idle := c.idleVersion(&a.scheduler)
 	a.scheduler.unlock()
 	v, ok := p.cached(attempt, c.key)
