@@ -15,7 +15,7 @@ import (
 
 // This file is the provider for tests: a wire.EventLog that keeps each stream as a slice in memory. It imitates the behavior of
 // NATS that grains can observe: it deduplicates events by ID for two minutes, expires the oldest events, and yields markers (see
-// doc.go). Events expire only when the stream is used.
+// doc.go). Events expire only when the stream is used. An event that has expired no longer suppresses duplicates.
 
 // NewMemory returns a Config.Streams that keeps all events in the memory of this process, for tests. Give the same provider to
 // all silos. Silos that are connected in memory, such as those of graintest, share one automatically.

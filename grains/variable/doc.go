@@ -228,7 +228,7 @@ package variable
 //	merging by field        map_update.go, map_patch.go, map_record.go, map_refused.go
 //	the replica's side      lattice.go, operations.go, draft_lattice.go, admission.go, device_ops.go, restamp.go
 //	reads                   partial_read.go, watch.go, watch_handles.go, await.go, consistency.go
-//	texts and lists         sequence.go, id_allocator.go, editor.go
+//	texts and lists         sequence.go, id_allocator.go, editor.go, editor_chunks.go, list_feed.go
 //	for hooks and rules     authorize.go, authorize_edits.go
 //	for package dataflow    feed.go, assign.go, move.go, move_targets.go
 //
