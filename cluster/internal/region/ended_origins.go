@@ -84,8 +84,14 @@ func NeverGets(r *commit.Region, wanted commit.Vector) bool {
 		return false
 	}
 
-	sources := sourcesOf(r)
+	// If the vector has a later entry of a region than that region's last report, the report is out of date.
 	others := linkedRegions(r)
+	isOutdated := func(other commit.LinkedRegion) bool { return other.Has.Of(other.ID.Origin()) < wanted.Of(other.ID.Origin()) }
+	if slices.ContainsFunc(others, isOutdated) {
+		return false
+	}
+
+	sources := sourcesOf(r)
 	isUnknown := func(origin crdt.Actor) bool { return !slices.Contains(sources, origin) }
 	return slices.ContainsFunc(wanted, func(s commit.Serial) bool {
 		maySend := func(other commit.LinkedRegion) bool {

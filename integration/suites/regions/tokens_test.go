@@ -143,6 +143,35 @@ func TestATokenIsNotLostOnceItsRegionIsLinkedAgain(t *testing.T) {
 	})
 }
 
+// The last report from asia says that it has removed eu. But the token has a write that asia has made since.
+func TestATokenIsNotLostBecauseOfAnOlderReport(t *testing.T) {
+	simulated(t, "eu us asia", func(t *testing.T, w *world) {
+		eu := w.start("eu", 1)
+		us := w.start("us", 1)
+		asia := w.start("asia", 1)
+		eu.comment("first", 1)
+		w.awaitTotal(1, us, asia)
+
+		require.NoError(t, us.operator.RemoveRegion(w.ctx, "eu"))
+		require.NoError(t, asia.operator.RemoveRegion(w.ctx, "eu"))
+		inEurope := eu.tokenOf(0, `{"add": ["x"]}`, "new")
+		read := func(r *region, token string) int {
+			return r.request(0, http.MethodGet, "/variables/visits", "", sessionHeader, token).Code
+		}
+		w.eventually("us has the report from asia", func() bool { return read(us, inEurope) == http.StatusGone })
+
+		w.cut("us", "asia")
+		require.NoError(t, asia.operator.RelinkRegion(w.ctx, "eu"))
+		w.eventually("asia has the write", func() bool { return read(asia, inEurope) == http.StatusOK })
+
+		inAsia := asia.tokenOf(0, `{"add": ["y"]}`, inEurope)
+		us.requireRefused(inAsia, http.StatusServiceUnavailable, "Behind")
+
+		w.heal()
+		w.eventually("the token works", func() bool { return read(us, inAsia) == http.StatusOK })
+	})
+}
+
 func TestEachRequestThatMayHaveWrittenGetsAToken(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu, us := w.start("eu", 3), w.start("us", 1)

@@ -24,7 +24,9 @@ type history struct {
 
 	// removedUntil has, by name, the position at which a removed region was last linked again, or stillRemoved.
 	removedUntil map[string]uint64
-	relinkedAt   uint64 // the last position at which any region was linked again
+
+	relinkedAt  uint64        // the last position at which any region was linked again
+	hadAtRelink commit.Vector // the entries that the ledger had then
 
 	restoredFrom *linked.Backup // may be nil
 	joining      joining
@@ -50,7 +52,7 @@ func (w *world) beginHistory(c *linked.Cluster, from *linked.Backup) {
 		return
 	}
 
-	h.followRemovals(c.Ledger().Region().Others, c.Ledger().Pos())
+	h.followRemovals(c.Ledger().Region(), c.Ledger().Pos())
 
 	old := w.histories[from.Of]
 	h.notes = maps.Clone(old.notes)
@@ -75,8 +77,8 @@ func (h *history) has(wr *write) bool { return h.arrived[wr] != 0 }
 func (h *history) hasNote(id wire.ID) bool { return h.notes[id] != 0 }
 
 // followRemovals records which regions the ledger has removed or linked again at a position.
-func (h *history) followRemovals(others []commit.LinkedRegion, pos uint64) {
-	for _, other := range others {
+func (h *history) followRemovals(region commit.Region, pos uint64) {
+	for _, other := range region.Others {
 		name := other.ID.Name
 
 		if other.Removed {
@@ -84,6 +86,7 @@ func (h *history) followRemovals(others []commit.LinkedRegion, pos uint64) {
 		} else if h.removedUntil[name] == stillRemoved {
 			h.removedUntil[name] = pos
 			h.relinkedAt = pos
+			h.hadAtRelink = region.Has()
 		}
 	}
 }
@@ -107,7 +110,7 @@ func (w *world) follow(c *linked.Cluster, deltas []commit.Delta) {
 	defer w.mu.Unlock()
 
 	h := w.histories[c]
-	h.followRemovals(region.Others, pos)
+	h.followRemovals(region, pos)
 
 	for _, d := range deltas {
 		wr := w.writeOf[d.Variable]

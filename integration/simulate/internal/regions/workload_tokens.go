@@ -69,8 +69,7 @@ func (w *world) useToken(p *linked.Process) {
 		return
 	}
 
-	region := p.Cluster.Ledger().Region()
-	start := ledgerState{pos: p.Cluster.Ledger().Pos(), has: region.Has()}
+	start := ledgerState{Region: p.Cluster.Ledger().Region(), pos: p.Cluster.Ledger().Pos()}
 
 	var err error
 	if model.OneIn(3) {
@@ -86,8 +85,8 @@ func (w *world) useToken(p *linked.Process) {
 
 // ledgerState is what a cluster had committed at some time.
 type ledgerState struct {
+	commit.Region
 	pos uint64
-	has commit.Vector
 }
 
 // readInSession reads the write of a token. A read that succeeds must show it.
@@ -140,23 +139,52 @@ func (w *world) checkLoss(p *linked.Process, t *token, start ledgerState) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	// A removed region may have been linked again after the claim, and may have sent the writes to the silo's own cluster.
+	// If a removed region was linked again, the silo's own cluster may have got the writes after the claim.
 	mayHaveArrivedLater := w.histories[p.Cluster].hasRelinkedSince(start.pos)
 
-	// A restore may bring writes back, so a later restored cluster does not count either. Nor does a cluster that has replaced the
-	// silo's own, because the two are never linked.
-	linkedClusters := slices.DeleteFunc(w.current(), func(c *linked.Cluster) bool {
+	available := []commit.Vector{start.Has()}
+	for _, c := range w.current() {
+		region := c.Ledger().Region()
+
+		// A restore may bring writes back, so a later restored cluster does not count either. Nor does a cluster that has replaced the
+		// silo's own, because the two are never linked.
 		isRemoved := w.histories[p.Cluster].hasRemovedSince(c.Region, start.pos)
 		isRestoredLater := w.histories[c].restoredFrom != nil && c.Began.After(p.Cluster.Began)
 		isSuccessor := c.Region == p.Cluster.Region && c != p.Cluster
 
-		return isRemoved || isRestoredLater || isSuccessor || c == p.Cluster && mayHaveArrivedLater
-	})
+		switch {
+		case c == p.Cluster || isRemoved || isRestoredLater || isSuccessor:
+		case w.histories[c].isRelinkUnknown(region.ID, start.Region, t):
+			available = append(available, w.histories[c].hadAtRelink)
+			mayHaveArrivedLater = true
+		default:
+			available = append(available, region.Has())
+		}
+	}
 
-	wasMissingAtStart := func(s commit.Serial) bool { return start.has.Of(s.Origin) < s.Number }
-	if !slices.ContainsFunc(missingEntries(t, linkedClusters), wasMissingAtStart) {
+	if !mayHaveArrivedLater && slices.Contains(w.current(), p.Cluster) {
+		own := p.Cluster.Ledger().Region()
+		available = append(available, own.Has())
+	}
+
+	isMissing := func(s commit.Serial) bool {
+		return !slices.ContainsFunc(available, func(v commit.Vector) bool { return v.Of(s.Origin) >= s.Number })
+	}
+	if !slices.ContainsFunc(t.vector(), isMissing) {
 		w.Fail("tokens", "%v says that the writes of %v are lost, but the regions have them", p.Run, t)
 	}
+}
+
+// isRelinkUnknown reports whether the region id, whose history this is, has linked a removed region again, and the reader has no
+// sign of that: neither its last report from the region nor the token shows anything that the region has got since.
+func (h *history) isRelinkUnknown(id commit.RegionID, reader commit.Region, t *token) bool {
+	i := slices.IndexFunc(reader.Others, func(other commit.LinkedRegion) bool { return other.ID == id })
+	if h.relinkedAt == 0 || i < 0 {
+		return false
+	}
+
+	reported := reader.Others[i].Has
+	return h.hadAtRelink.Covers(reported) && t.vector().Of(id.Origin()) <= reported.Of(id.Origin())
 }
 
 // checkFinalToken checks that a token works, or fails as lost. If no remaining region knows the cluster that made the lost
