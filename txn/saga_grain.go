@@ -227,8 +227,8 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, request sagaRequest) (
 	}
 
 	// Start assumes that the id is new, which saves loading the state. If the assumption is wrong, the ledger refuses the
-	// attempt, so only the first attempt may make it. A caller's transaction never makes it, because each of its attempts calls
-	// serve again.
+	// attempt, so a retry must load the state. Inside a caller's transaction Start always loads the state, because each attempt
+	// calls serve again, and serve cannot tell a retry from the first attempt.
 	expectAbsent := op == opStart && wire.BlockOf(ctx) == nil
 	return AtomicValue(ctx, g, func(ctx context.Context) (sagaReply, error) {
 		g.startedRecord = nil

@@ -94,22 +94,23 @@ func (m *Machine) addDraft(e *entry) {
 	m.expiryState.noteNewChange(m.vars.byID[e.Variable])
 }
 
-// tryOperation prepares op on state at the time now, and computes its delta on behalf of actor. It does not change state. own and
-// newOwn are the actor's private state, such as its own total in a counter, before and after the operation: see variable.actorStates.
+// tryOperation prepares op on state at the time now, and computes its delta on behalf of actor. It does not change state.
+// writerState and newWriterState are the actor's private data, such as its own total in a counter, before and after the operation:
+// see variable.writerStates.
 func (v *variable) tryOperation(state wire.Object, now int64, op []byte, actor crdt.Actor,
-	own []byte, n *crdt.Naming) (prepared, delta, newOwn []byte, err error) {
+	writerState []byte, n *crdt.Naming) (prepared, delta, newWriterState []byte, err error) {
 	prepared, err = state.Prepare(now, op)
 	if err != nil {
 		return nil, nil, nil, err
 	}
 
-	delta, newOwn, err = v.lattice.EffectAs(actor, own, prepared, n)
+	delta, newWriterState, err = v.lattice.EffectAs(actor, writerState, prepared, n)
 	// Online is the reason why the operation cannot be made without a connection to the silos, if there is one.
 	if n.Found.Online != "" {
 		err = &NeedsSilo{n.Found.Online, n.Found.Observed}
 	}
 
-	return prepared, delta, newOwn, err
+	return prepared, delta, newWriterState, err
 }
 
 // Drafts returns the number of changes from Make that have not been stored yet.

@@ -68,14 +68,14 @@ func (ss *sharedSet) effect(v *variable, mem member) []byte {
 		},
 	}
 
-	delta, own, err := v.lattice.EffectAs(alias, v.actorStates[alias], mem.Op, naming)
+	delta, writerState, err := v.lattice.EffectAs(alias, v.writerStates[alias], mem.Op, naming)
 	// found.Online is set for an operation that cannot be made without a connection to the silos. The last condition requires
 	// the operation to create exactly as many dots as the change claims.
 	if found := naming.Found; err != nil || found.Online != "" || found.Last-found.First != mem.Last-mem.After {
 		return nil
 	}
 
-	v.actorStates[alias] = own
+	v.writerStates[alias] = writerState
 	return delta
 }
 

@@ -32,11 +32,11 @@ type Group struct {
 
 // groupPreview is a variable as it would be with the changes of a group.
 type groupPreview struct {
-	entries []*entry
-	state   wire.Copyable // nil until the group uses the variable again
-	hasBase bool          // the variable was readable when state was created
-	joined  int           // how many entries have been joined into state
-	own     []byte        // the private state of the group's actor; see variable.actorStates
+	entries     []*entry
+	state       wire.Copyable // nil until the group uses the variable again
+	hasBase     bool          // the variable was readable when state was created
+	joined      int           // how many entries have been joined into state
+	writerState []byte        // the private data of the group's actor; see variable.writerStates
 }
 
 // NewGroup returns an empty group. A group that is not passed to MakeGroup leaves no trace.
@@ -58,7 +58,7 @@ func (g *Group) view(d *visibleState, v *variable) wire.Copyable {
 
 	for ; preview.joined < len(preview.entries); preview.joined++ {
 		var delta []byte
-		delta, preview.own = d.effect(v, preview.entries[preview.joined], preview.own, false)
+		delta, preview.writerState = d.effect(v, preview.entries[preview.joined], preview.writerState, false)
 		if len(delta) > 0 {
 			_, _ = preview.state.Join(delta) // cannot fail: the variable's own type has just encoded the delta
 		}

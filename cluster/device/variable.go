@@ -58,12 +58,12 @@ type variable struct {
 	// What the application sees. See visibleState.
 	//
 	// shown is the base joined with the log and the overlay (a local layer: see Machine.Overlay), and is nil until it is needed.
-	// It keeps the removed dots that changes have left behind under the names of their openings. actorStates contains each
-	// opening's private state in shown, such as its own total in a counter.
-	shown       wire.Copyable
-	actorStates map[crdt.Actor][]byte
-	overlay     *overlay
-	deltaBuffer *deltaBuffer // the latest deltas of shown, for watchers; nil until there is a watcher
+	// It keeps the removed dots that changes have left behind under the names of their openings. writerStates contains each
+	// opening's writer state in shown: its private data, such as its own total in a counter.
+	shown        wire.Copyable
+	writerStates map[crdt.Actor][]byte
+	overlay      *overlay
+	deltaBuffer  *deltaBuffer // the latest deltas of shown, for watchers; nil until there is a watcher
 
 	// See fetcher.
 	stale            bool   // a fetch is needed

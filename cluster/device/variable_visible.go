@@ -112,9 +112,9 @@ func (m *Machine) DropOverlay(id wire.ID) {
 
 // overlay contains what dataflow processes have written to a variable on this device.
 type overlay struct {
-	actor crdt.Actor
-	own   []byte
-	state wire.Object
+	actor       crdt.Actor
+	writerState []byte
+	state       wire.Object
 }
 
 // addToOverlay implements [Machine.Overlay].
@@ -128,7 +128,7 @@ func (d *visibleState) addToOverlay(v *variable, op []byte) error {
 		o = &overlay{actor: crdt.FirstOverlay | crdt.Actor(d.config.Random()>>3), state: v.lattice.New()}
 	}
 
-	_, delta, own, err := v.tryOperation(d.view(v), d.clock.now(), op, o.actor, o.own, &crdt.Naming{})
+	_, delta, writerState, err := v.tryOperation(d.view(v), d.clock.now(), op, o.actor, o.writerState, &crdt.Naming{})
 	if err != nil || len(delta) == 0 {
 		return err
 	}
@@ -137,7 +137,7 @@ func (d *visibleState) addToOverlay(v *variable, op []byte) error {
 	}
 
 	d.cached(v)
-	o.own = own
+	o.writerState = writerState
 	v.overlay = o
 
 	if novelty := v.join(delta); len(novelty) > 0 {
@@ -187,7 +187,7 @@ func (d *visibleState) cached(v *variable) wire.Copyable {
 	}
 
 	v.shown = v.baseState().Clone()
-	v.actorStates = map[crdt.Actor][]byte{}
+	v.writerStates = map[crdt.Actor][]byte{}
 
 	// A change of this store may have been renewed (push_renewal.go), and then refers to the dots of answered changes by their ledger
 	// names. Those dots are still shown under their openings until the base contains them, so the change must observe both names.
@@ -231,18 +231,18 @@ func (v *variable) join(delta []byte) []byte {
 
 // nextEffect returns the delta of e, which must be the next entry after those that are already shown.
 func (d *visibleState) nextEffect(v *variable, e *entry) []byte {
-	delta, own := d.effect(v, e, v.actorStates[e.Opening.Name], false)
-	v.actorStates[e.Opening.Name] = own
+	delta, writerState := d.effect(v, e, v.writerStates[e.Opening.Name], false)
+	v.writerStates[e.Opening.Name] = writerState
 	return delta
 }
 
-// effect returns the delta that shows e, or, if withdraw is set, the delta that undoes e. own is the private state of e's
-// opening: see variable.actorStates. An entry that this build cannot apply shows nothing, and the ledger decides whether it is valid.
+// effect returns the delta that shows e, or, if withdraw is set, the delta that undoes e. writerState is the private data of e's
+// opening: see variable.writerStates. An entry that this build cannot apply shows nothing, and the ledger decides whether it is valid.
 //
 // The delta already names the ledger as the writer, so that a write equals the one that the ledger will make.
-func (d *visibleState) effect(v *variable, e *entry, own []byte, withdraw bool) (delta, newOwn []byte) {
+func (d *visibleState) effect(v *variable, e *entry, writerState []byte, withdraw bool) (delta, newWriterState []byte) {
 	if e.hidden {
-		return nil, own
+		return nil, writerState
 	}
 
 	// The field Became translates each range of observed dots. Here it yields all names that the device has for them, and
@@ -259,20 +259,20 @@ func (d *visibleState) effect(v *variable, e *entry, own []byte, withdraw bool) 
 		return nil
 	}}
 
-	delta, newOwn, err := v.lattice.EffectAs(e.Opening.Name, own, e.Op, naming)
+	delta, newWriterState, err := v.lattice.EffectAs(e.Opening.Name, writerState, e.Op, naming)
 	e.findings = naming.Found
 	if err != nil || e.findings.Online != "" { // Online is set for an operation that cannot be made without a connection to the silos
-		return nil, own
+		return nil, writerState
 	}
 
-	return delta, newOwn
+	return delta, newWriterState
 }
 
 // invalidate drops the cached state of v and its delta buffer. The next read recomputes the state. This is needed when something
 // must disappear that no delta can undo.
 func (v *variable) invalidate() {
 	v.shown = nil
-	v.actorStates = nil
+	v.writerStates = nil
 	v.deltaBuffer = nil
 }
 

@@ -173,7 +173,7 @@ func (o *orderedPush) checkUnit(ctx context.Context, unit []commit.Change) error
 		}
 	}
 
-	effects := preview{deltas: map[wire.ID][][]byte{}, ownStates: map[commit.Sequence][]byte{}}
+	effects := preview{deltas: map[wire.ID][][]byte{}, writerStates: map[commit.Sequence][]byte{}}
 	for i := range unit {
 		if err := o.checkChange(guard.WithEarlier(ctx, maps.Clone(effects.deltas)), unit[i], unit[:i]); err != nil {
 			return err
@@ -231,8 +231,8 @@ func (o *orderedPush) checkChange(ctx context.Context, c commit.Change, earlier 
 // preview holds the effects of a group's changes so far, for the hooks of its later changes. The dots in it still have the
 // device's names, because the ledger has not renamed them yet.
 type preview struct {
-	deltas    map[wire.ID][][]byte
-	ownStates map[commit.Sequence][]byte // the state that EffectAs returned for the sequence's last change, and needs for the next one
+	deltas       map[wire.ID][][]byte
+	writerStates map[commit.Sequence][]byte // what EffectAs returned for the sequence's last change, and needs for the next one
 }
 
 // extendPreview adds the effect of a change to p. A change that has no effect here has none in the ledger either, which then
@@ -251,8 +251,8 @@ func (o *orderedPush) extendPreview(p preview, c commit.Change, earlier []commit
 		return nil
 	}
 
-	if delta, own, err := l.EffectAs(c.Opening.Name, p.ownStates[c.Sequence()], c.Op, naming); err == nil && len(delta) > 0 {
-		p.deltas[c.Variable], p.ownStates[c.Sequence()] = append(p.deltas[c.Variable], delta), own
+	if delta, writerState, err := l.EffectAs(c.Opening.Name, p.writerStates[c.Sequence()], c.Op, naming); err == nil && len(delta) > 0 {
+		p.deltas[c.Variable], p.writerStates[c.Sequence()] = append(p.deltas[c.Variable], delta), writerState
 	}
 }
 

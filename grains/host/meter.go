@@ -177,7 +177,7 @@ func (m *Meter) IsPinned(kind *wire.GrainKind) bool {
 // larger than its encoding, and a transaction makes a copy of it.
 const (
 	activationBytes = 1 << 10
-	cellBytes       = 1 << 10
+	cellBytes       = 1 << 10 // the fixed overhead of each field of transactional state (a cell)
 	decodedFactor   = 4
 	// sampledActivations bounds the activations that MemoryByKind looks at. The table's order does not depend on the kinds.
 	sampledActivations = 1 << 10

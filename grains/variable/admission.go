@@ -75,40 +75,40 @@ func (r *typedOperations[L, D, O]) admitEncoded(state L, op []byte, a *crdt.Admi
 	return scratch.Copy(r.ops.Append(scratch.Bytes(), decodedOp)), nil
 }
 
-// minter decodes the minter in an actor's own record, the private state that a writer keeps (see doc.go). For a type with
-// closeGaps that record is a storedOwnRecord, and otherwise it is just the minter.
-func (t *typedLattice[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
+// minter decodes the minter in an actor's writer state, its private data about the variable (see doc.go). For a type with
+// closeGaps the writer state is encoded as a storedOwnRecord, and otherwise it is just the minter.
+func (t *typedLattice[L, O]) minter(actor crdt.Actor, writerState []byte) (crdt.Minter, error) {
 	if t.closeGaps == nil {
-		return decodeMinter(actor, own)
+		return decodeMinter(actor, writerState)
 	}
 
 	var record storedOwnRecord
-	if err := consumeStoredOwnRecord(own, &record); err != nil {
+	if err := consumeStoredOwnRecord(writerState, &record); err != nil {
 		return crdt.Minter{}, err
 	}
 
 	return decodeMinter(actor, record.minter)
 }
 
-// Minted returns the counter of an actor's last dot, from its own record. For a type without dots the result is meaningless.
-func (t *typedLattice[L, O]) Minted(actor crdt.Actor, own []byte) uint64 {
-	m, err := t.minter(actor, own)
+// Minted returns the counter of an actor's last dot, from its writer state. For a type without dots the result is meaningless.
+func (t *typedLattice[L, O]) Minted(actor crdt.Actor, writerState []byte) uint64 {
+	m, err := t.minter(actor, writerState)
 	if err != nil {
 		return 0
 	}
 	return m.Next
 }
 
-// Skip returns an actor's own record, changed so that its next dot is above last. A removal may have named dots before they
+// Skip returns an actor's writer state, changed so that its next dot is above last. A removal may have named dots before they
 // were minted, and an addition with such a dot would count as removed.
-func (t *typedLattice[L, O]) Skip(actor crdt.Actor, own []byte, last uint64) ([]byte, error) {
+func (t *typedLattice[L, O]) Skip(actor crdt.Actor, writerState []byte, last uint64) ([]byte, error) {
 	if last == 0 {
-		return own, nil
+		return writerState, nil
 	}
 
-	m, err := t.minter(actor, own)
+	m, err := t.minter(actor, writerState)
 	if err != nil || m.Next >= last {
-		return own, err
+		return writerState, err
 	}
 
 	m.Next = last
@@ -116,7 +116,7 @@ func (t *typedLattice[L, O]) Skip(actor crdt.Actor, own []byte, last uint64) ([]
 		return m.Append(nil), nil
 	}
 
-	record, err := decodeOwnRecord(t.states, actor, own)
+	record, err := decodeWriterState(t.states, actor, writerState)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (t *typedLattice[L, O]) AdmitBlock(ops [][]byte) (err error) {
 	}
 
 	var opIDs wire.ChangeNames
-	var own []byte
+	var writerState []byte
 	lastDots := map[uint64]uint64{} // the last dot of each operation, by the operation's id (wire.ChangeNames)
 	for i, op := range ops {
 		for run := range observed[i].Runs() {
@@ -168,9 +168,9 @@ func (t *typedLattice[L, O]) AdmitBlock(ops [][]byte) (err error) {
 
 		opID := opIDs.Next(op)
 		lastDots[opID] = opID
-		if _, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, trialPast{empty, opID}); err == nil {
-			m, _ := t.minter(crdt.BlockActor, newOwn) // it was just encoded
-			own = newOwn
+		if _, newWriterState, err := t.EffectAfter(crdt.BlockActor, writerState, op, trialPast{empty, opID}); err == nil {
+			m, _ := t.minter(crdt.BlockActor, newWriterState) // it was just encoded
+			writerState = newWriterState
 			lastDots[opID] = max(opID, m.Next)
 		}
 	}

@@ -81,18 +81,18 @@ func newCounterLattice() *counterLattice {
 	}
 }
 
-// effectWithRow adapts the Effect of a counter's operation to typedOperations.effect. own, the private state of the writing
-// replica (actor), is its row: the sums of its additions and subtractions. A full row clips the amount. With
+// effectWithRow adapts the Effect of a counter's operation to typedOperations.effect. The writer state of the writing
+// replica (actor) is its row: the sums of its additions and subtractions. A full row clips the amount. With
 // source.failOnOverflow that is an error instead.
 func effectWithRow[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
-	return func(op O, actor crdt.Actor, own []byte, source origin) (delta L, _ []byte, err error) {
+	return func(op O, actor crdt.Actor, writerState []byte, source origin) (delta L, _ []byte, err error) {
 		if source.dotMapping != nil {
 			source.dotMapping.Found.Rows = true // tells the caller that this change of a device adds to a row
 		}
 
 		var row crdt.CounterRow
-		if own != nil {
-			row, err = crdt.DecodeCounterRow(own)
+		if writerState != nil {
+			row, err = crdt.DecodeCounterRow(writerState)
 			if err != nil {
 				return delta, nil, err
 			}

@@ -14,28 +14,29 @@ var (
 	_ wire.Copyable      = (*object[*crdt.Counter, crdt.CounterOp])(nil)
 )
 
-// EffectAs implements wire.NamingLattice. own and newOwn are the private state of the writer (actor), before and after the operation.
-func (t *typedLattice[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
-	return t.effectAs(actor, own, op, origin{dotMapping: n})
+// EffectAs implements wire.NamingLattice. writerState and newWriterState are the actor's private data about the variable, before
+// and after the operation.
+func (t *typedLattice[L, O]) EffectAs(actor crdt.Actor, writerState, op []byte, n *crdt.Naming) (delta, newWriterState []byte, err error) {
+	return t.effectAs(actor, writerState, op, origin{dotMapping: n})
 }
 
 // effectAs applies an operation of a device. It turns a panic into an error, because the ledger applies the operation on all
 // silos. It also fails if the crdt.Naming has found an observed dot that it cannot translate.
-func (t *typedLattice[L, O]) effectAs(actor crdt.Actor, own, op []byte, source origin) (delta, newOwn []byte, err error) {
+func (t *typedLattice[L, O]) effectAs(actor crdt.Actor, writerState, op []byte, source origin) (delta, newWriterState []byte, err error) {
 	defer func() {
 		if recover() != nil {
 			delta = nil
-			newOwn = nil
+			newWriterState = nil
 			err = errTypePanicked
 		}
 	}()
 
-	delta, newOwn, err = t.operations.applyEncoded(op, actor, own, source)
+	delta, newWriterState, err = t.operations.applyEncoded(op, actor, writerState, source)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	return delta, newOwn, source.dotMapping.Found.Err
+	return delta, newWriterState, source.dotMapping.Found.Err
 }
 
 // Blind implements wire.NamingLattice. It reports whether an operation is independent of the state.

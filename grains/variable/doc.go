@@ -189,7 +189,7 @@ package variable
 //
 // A write has two steps. Prepare adds to the operation what it observes in a state, such as the dots that a removal deletes.
 // Effect turns the prepared operation into a delta, on behalf of one actor. Replicas then join that delta. Effect sees no state,
-// only the actor's own record, so it trusts the observations that the operation lists. Admission (admission.go) checks those
+// only the actor's writer state, so it trusts the observations that the operation lists. Admission (admission.go) checks those
 // observations first. The type origin tells Effect which of three paths the write has taken:
 //
 //   - An ordinary write is prepared and takes effect at one replica.
@@ -243,8 +243,7 @@ package variable
 //   - A kind (wire.Kind) describes a declared variable or family to the nodes that use it.
 //   - A graph is a dataflow graph. A feed (flow.Feed) turns the deltas of a variable into changes of the graph's input.
 //   - A migration converts a value between versions of its type: see "Values" above.
-//   - A record of a map with MergeFields is the struct under one key, whose fields merge separately. It is unrelated to the own
-//     record.
+//   - A record of a map with MergeFields is the struct under one key, whose fields merge separately.
 //   - A trial run decodes or applies an operation only to inspect it, and discards the result.
 //   - Functions whose names begin with put or consume encode and decode a struct. They are generated, in format_gen.go.
 //   - A hook is the function Config.Authorize. Like a rule, it decides whether a client or a device may make a write.
@@ -258,8 +257,8 @@ package variable
 //   - An object is one state of a variable as a wire.Object.
 //   - An actor is the identity under which a write takes effect: a replica, the ledger, or a device. Its minter (crdt.Minter)
 //     allocates, or mints, its dots.
-//   - The own record, "own" in the code, is the private data that an actor stores about a variable: its minter, its row of a
-//     counter, or its part of the state. Effect takes the old record and returns the new one.
+//   - The writer state is the private data that an actor stores about a variable: its minter, its row of a counter, or its part
+//     of the state. Effect takes the old writer state and returns the new one.
 //   - A draft is a delta that was created under a placeholder identity. It serves as an operation.
 //   - An engine is the part of a type that works on encodings or on values of type any, so that Go compiles it only once. The
 //     field base.engine is something else: the wire.Engine of a place.

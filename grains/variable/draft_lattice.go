@@ -22,19 +22,19 @@ type draftLattice[L crdt.Lattice[L]] = typedLattice[L, L]
 func newDraftLattice[L crdt.Lattice[L]](codec wire.Codec[L]) *draftLattice[L] {
 	operations := &typedOperations[L, L, L]{
 		ops: codec, deltas: codec, prepare: crdt.Observe[L], admit: crdt.Admit[L],
-		effect: func(draft L, actor crdt.Actor, own []byte, source origin) (delta L, newOwn []byte, err error) {
+		effect: func(draft L, actor crdt.Actor, writerState []byte, source origin) (delta L, newWriterState []byte, err error) {
 			if !isOperation[L]() {
-				return draft, own, nil
+				return draft, writerState, nil
 			}
 
-			record, err := decodeOwnRecord(codec, actor, own)
+			record, err := decodeWriterState(codec, actor, writerState)
 			if err != nil {
 				return delta, nil, err
 			}
 
 			// The minter has to translate the provisional dots of the draft's transaction or device.
-			defer source.prepareMinter(&record.minter, func(own []byte) (crdt.Minter, error) {
-				before, err := decodeOwnRecord(codec, actor, own)
+			defer source.prepareMinter(&record.minter, func(writerState []byte) (crdt.Minter, error) {
+				before, err := decodeWriterState(codec, actor, writerState)
 				return before.minter, err
 			})()
 
@@ -73,8 +73,8 @@ func newDraftLattice[L crdt.Lattice[L]](codec wire.Codec[L]) *draftLattice[L] {
 
 	l := &draftLattice[L]{
 		states: codec, ops: codec, hasContent: hasContent[L], operations: operations,
-		closeGaps: func(state L, actor crdt.Actor, own []byte) (zero L, err error) {
-			record, err := decodeOwnRecord(codec, actor, own)
+		closeGaps: func(state L, actor crdt.Actor, writerState []byte) (zero L, err error) {
+			record, err := decodeWriterState(codec, actor, writerState)
 			if err != nil {
 				return zero, err
 			}
@@ -160,20 +160,20 @@ func hasContent[L crdt.Lattice[L]](l L) bool {
 	return !l.IsEmpty()
 }
 
-// ownRecord is an actor's own record (its private state) for a type with drafts: its minter, and the part of the state that it
-// stores for itself, such as its rows of counters (see crdt.Operation).
-type ownRecord[L crdt.Lattice[L]] struct {
+// draftWriterState is an actor's writer state (its private data) for a type with drafts: its minter, and the part of the state
+// that it stores for itself, such as its rows of counters (see crdt.Operation).
+type draftWriterState[L crdt.Lattice[L]] struct {
 	minter crdt.Minter
 	part   L
 }
 
-// storedOwnRecord is the stored form of an ownRecord, with both fields encoded.
+// storedOwnRecord is the stored form of a draftWriterState, with both fields encoded.
 type storedOwnRecord struct {
 	minter []byte `pb:"1"`
 	part   []byte `pb:"2"`
 }
 
-func decodeOwnRecord[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b []byte) (record ownRecord[L], err error) {
+func decodeWriterState[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b []byte) (record draftWriterState[L], err error) {
 	var stored storedOwnRecord
 	err = consumeStoredOwnRecord(b, &stored)
 	if err == nil {
@@ -189,8 +189,8 @@ func decodeOwnRecord[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b
 	return record, err
 }
 
-// append encodes the record. The result is nil if the actor has minted nothing and has no part.
-func (k ownRecord[L]) append(codec wire.Codec[L]) []byte {
+// append encodes the writer state. The result is nil if the actor has minted nothing and has no part.
+func (k draftWriterState[L]) append(codec wire.Codec[L]) []byte {
 	var stored storedOwnRecord
 	if k.minter.Next > 0 {
 		stored.minter = k.minter.Append(nil)

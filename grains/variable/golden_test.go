@@ -19,9 +19,9 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "StoredOwnRecord", func(next uint16) []byte {
 		part := crdt.NewGCounter()
 		part.Add(7, 1)
-		return ownRecord[*crdt.GCounter]{crdt.Minter{Actor: 7, Next: uint64(next)}, part}.append(counters)
+		return draftWriterState[*crdt.GCounter]{crdt.Minter{Actor: 7, Next: uint64(next)}, part}.append(counters)
 	}, func(b []byte) (crdt.Minter, []byte, error) {
-		k, err := decodeOwnRecord(counters, 7, b)
+		k, err := decodeWriterState(counters, 7, b)
 		return k.minter, k.part.Append(nil), err
 	})
 

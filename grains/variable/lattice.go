@@ -15,7 +15,7 @@ import (
 // CRDT of package crdt to wire.Lattice, and object adapts one state to wire.Object. Each type's constructor, such as
 // newSetLattice, fills in a typedLattice. A host calls object.Prepare so that an operation observes the state,
 // typedLattice.Effect to turn the operation into a delta, and object.Join to apply the delta. An object has no lock: its host
-// guards it. doc.go defines actor, own record (own), minter, draft and a counter's row.
+// guards it. doc.go defines actor, writer state, minter, draft and a counter's row.
 
 // typedLattice implements wire.Lattice for states of type L, which operations of type O change.
 type typedLattice[L crdt.Lattice[L], O any] struct {
@@ -51,12 +51,12 @@ type typedLattice[L crdt.Lattice[L], O any] struct {
 	// changes. Both may be nil.
 	fields        []string
 	changedFields func(op []byte) []string
-	// closeGaps returns the delta that closes the gaps in an actor's dots: see crdt.CloseGaps. own is the actor's own
-	// record. closeGaps is nil for types that have no gaps.
-	closeGaps func(state L, actor crdt.Actor, own []byte) (L, error)
+	// closeGaps returns the delta that closes the gaps in an actor's dots: see crdt.CloseGaps. It is nil for types that have
+	// no gaps.
+	closeGaps func(state L, actor crdt.Actor, writerState []byte) (L, error)
 	// fastEffect is a fast path of Effect and EffectAfter for the most common operations, which builds no delta in memory. It may
 	// be nil.
-	fastEffect func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool)
+	fastEffect func(actor crdt.Actor, writerState, op []byte) (delta, newWriterState []byte, ok bool)
 	// needsNoPreparation reports whether an encoded operation is valid, and observes nothing in the state. It may be nil.
 	needsNoPreparation func(state L, op []byte) bool
 	// decodeAll returns the join of some deltas faster than joining them one by one. It may be nil.
@@ -92,33 +92,33 @@ func (t *typedLattice[L, O]) stateType() string {
 
 func (t *typedLattice[L, O]) New() wire.Object { return &object[L, O]{t, crdt.EmptyState(t.states)} }
 
-func (t *typedLattice[L, O]) Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, err error) {
-	return t.EffectAfter(actor, own, op, nil)
+func (t *typedLattice[L, O]) Effect(actor crdt.Actor, writerState, op []byte) (delta, newWriterState []byte, err error) {
+	return t.EffectAfter(actor, writerState, op, nil)
 }
 
-func (t *typedLattice[L, O]) EffectAfter(actor crdt.Actor, own, op []byte, past wire.Past) (delta, newOwn []byte, err error) {
-	return t.effect(actor, own, op, origin{past: past})
+func (t *typedLattice[L, O]) EffectAfter(actor crdt.Actor, writerState, op []byte, past wire.Past) (delta, newWriterState []byte, err error) {
+	return t.effect(actor, writerState, op, origin{past: past})
 }
 
 // errRowFull is a result that the ledger stores, so its text must not change.
 var errRowFull = fmt.Errorf("the counter has no room left for the amount: use a smaller amount, or another variable: %w", wire.ErrTooLarge)
 
 // EffectExactly implements wire.ExactLattice. It fails if a counter would overflow, instead of clipping the amount.
-func (t *typedLattice[L, O]) EffectExactly(actor crdt.Actor, own, op []byte, past wire.Past, n *crdt.Naming) (delta, newOwn []byte, err error) {
+func (t *typedLattice[L, O]) EffectExactly(actor crdt.Actor, writerState, op []byte, past wire.Past, n *crdt.Naming) (delta, newWriterState []byte, err error) {
 	if n != nil {
-		return t.effectAs(actor, own, op, origin{dotMapping: n, failOnOverflow: true})
+		return t.effectAs(actor, writerState, op, origin{dotMapping: n, failOnOverflow: true})
 	}
-	return t.effect(actor, own, op, origin{past: past, failOnOverflow: true})
+	return t.effect(actor, writerState, op, origin{past: past, failOnOverflow: true})
 }
 
-func (t *typedLattice[L, O]) effect(actor crdt.Actor, own, op []byte, source origin) (delta, newOwn []byte, err error) {
+func (t *typedLattice[L, O]) effect(actor crdt.Actor, writerState, op []byte, source origin) (delta, newWriterState []byte, err error) {
 	if t.fastEffect != nil {
-		if delta, newOwn, ok := t.fastEffect(actor, own, op); ok {
-			return delta, newOwn, nil
+		if delta, newWriterState, ok := t.fastEffect(actor, writerState, op); ok {
+			return delta, newWriterState, nil
 		}
 	}
 
-	return t.operations.applyEncoded(op, actor, own, source)
+	return t.operations.applyEncoded(op, actor, writerState, source)
 }
 
 // TryOperation implements wire.TrialLattice. Like TryDelta, it only decodes, so that the caller can measure the memory use.
@@ -175,12 +175,12 @@ func (t *typedLattice[L, O]) joinDeltas(deltas [][]byte) (all L, err error) {
 // crdt.BlockActor, so that reads in the transaction see its writes.
 func (t *typedLattice[L, O]) With(state wire.Object, ops [][]byte) (wire.Object, error) {
 	o := &object[L, O]{t, state.(interface{ state() L }).state().Clone()}
-	var own []byte
+	var writerState []byte
 	var opIDs wire.ChangeNames
 	for _, op := range ops {
-		delta, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, trialPast{o, opIDs.Next(op)})
+		delta, newWriterState, err := t.EffectAfter(crdt.BlockActor, writerState, op, trialPast{o, opIDs.Next(op)})
 		if errors.As(err, new(*crdt.NoRights)) {
-			continue // own does not include the rights of transactions to a bounded counter; the ledger checks those at the commit
+			continue // writerState does not include the rights of transactions to a bounded counter; the ledger checks those at the commit
 		}
 
 		if err == nil && len(delta) > 0 {
@@ -191,7 +191,7 @@ func (t *typedLattice[L, O]) With(state wire.Object, ops [][]byte) (wire.Object,
 			return nil, err
 		}
 
-		own = newOwn
+		writerState = newWriterState
 	}
 
 	return o, nil
@@ -211,9 +211,9 @@ func (p trialPast) Change() uint64                 { return p.change }
 func (p trialPast) Before(uint64) ([]byte, bool)   { return nil, false }
 
 // prepareMinter sets up m for an operation that may have observed dots of earlier operations of its transaction or its device.
-// Those dots were provisional, and m has to translate them. decode decodes a minter from an own record. Call done after the
+// Those dots were provisional, and m has to translate them. decode decodes a minter from a writer state. Call done after the
 // effect.
-func (o origin) prepareMinter(m *crdt.Minter, decode func(own []byte) (crdt.Minter, error)) (done func()) {
+func (o origin) prepareMinter(m *crdt.Minter, decode func(writerState []byte) (crdt.Minter, error)) (done func()) {
 	if o.dotMapping != nil {
 		// Name makes the next effect take the ids of its dots from the mapping.
 		return m.Name(o.dotMapping)
@@ -222,12 +222,12 @@ func (o origin) prepareMinter(m *crdt.Minter, decode func(own []byte) (crdt.Mint
 	if past := o.past; past != nil {
 		// The minter's state before an earlier operation of the transaction determines which real dots that operation received.
 		m.Within(past.Change(), func(change uint64) (crdt.Minter, bool) {
-			own, found := past.Before(change)
+			writerState, found := past.Before(change)
 			if !found {
 				return crdt.Minter{}, false
 			}
 
-			before, err := decode(own)
+			before, err := decode(writerState)
 			return before, err == nil
 		})
 	}
@@ -322,14 +322,14 @@ func (o *object[L, O]) Pieces(digest []byte, limit int) (iter.Seq[[]byte], error
 	return crdt.Pieces(o.value, digest, o.lattice.states, limit)
 }
 
-// CloseGaps returns the delta that closes the gaps in an actor's dots, or nil if there are none; see [crdt.CloseGaps]. own
-// is the actor's own record as of its last change that the state holds.
-func (o *object[L, O]) CloseGaps(actor crdt.Actor, own []byte) ([]byte, error) {
-	if o.lattice.closeGaps == nil || own == nil {
+// CloseGaps returns the delta that closes the gaps in an actor's dots, or nil if there are none; see [crdt.CloseGaps].
+// writerState must be as of the actor's last change that the state holds.
+func (o *object[L, O]) CloseGaps(actor crdt.Actor, writerState []byte) ([]byte, error) {
+	if o.lattice.closeGaps == nil || writerState == nil {
 		return nil, nil
 	}
 
-	delta, err := o.lattice.closeGaps(o.value, actor, own)
+	delta, err := o.lattice.closeGaps(o.value, actor, writerState)
 	if err != nil {
 		return nil, err
 	}
@@ -357,27 +357,27 @@ func rebaseWith[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wir
 	}
 }
 
-// effectWithDots returns the typedOperations.effect of operations that need new dots. The actor's own record is its minter.
+// effectWithDots returns the typedOperations.effect of operations that need new dots. The actor's writer state is its minter.
 func effectWithDots[L, O any](effect func(O, *crdt.Minter) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
-	return func(op O, actor crdt.Actor, own []byte, source origin) (delta L, newOwn []byte, err error) {
-		m, err := decodeMinter(actor, own)
+	return func(op O, actor crdt.Actor, writerState []byte, source origin) (delta L, newWriterState []byte, err error) {
+		m, err := decodeMinter(actor, writerState)
 		if err != nil {
 			return delta, nil, err
 		}
-		defer source.prepareMinter(&m, func(own []byte) (crdt.Minter, error) { return decodeMinter(actor, own) })()
+		defer source.prepareMinter(&m, func(writerState []byte) (crdt.Minter, error) { return decodeMinter(actor, writerState) })()
 
 		delta = effect(op, &m)
 		return delta, m.Append(make([]byte, 0, 16)), nil
 	}
 }
 
-// decodeMinter decodes a minter. own is nil if the actor has minted nothing.
-func decodeMinter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
-	if own == nil {
+// decodeMinter decodes a minter. writerState is nil if the actor has minted nothing.
+func decodeMinter(actor crdt.Actor, writerState []byte) (crdt.Minter, error) {
+	if writerState == nil {
 		return crdt.Minter{Actor: actor}, nil
 	}
 
-	m, err := crdt.DecodeMinter(own)
+	m, err := crdt.DecodeMinter(writerState)
 	if err == nil && m.Actor != actor {
 		err = fmt.Errorf("the dots are of replica %d, and minted by %d", m.Actor, actor)
 	}
@@ -385,10 +385,10 @@ func decodeMinter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 	return m, err
 }
 
-// effectWithActor returns the typedOperations.effect of operations that need only the actor's id. The own record stays
+// effectWithActor returns the typedOperations.effect of operations that need only the actor's id. The writer state stays
 // unchanged.
 func effectWithActor[L, O any](effect func(O, crdt.Actor, *crdt.Naming) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
-	return func(op O, actor crdt.Actor, own []byte, source origin) (L, []byte, error) {
-		return effect(op, actor, source.dotMapping), own, nil
+	return func(op O, actor crdt.Actor, writerState []byte, source origin) (L, []byte, error) {
+		return effect(op, actor, source.dotMapping), writerState, nil
 	}
 }

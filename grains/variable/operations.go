@@ -17,7 +17,7 @@ type operations[L any] interface {
 	// prepared.
 	admitEncoded(state L, op []byte, a *crdt.Admission) ([]byte, error)
 	// applyEncoded returns the encoded delta of an operation, or nil if the delta is empty.
-	applyEncoded(op []byte, actor crdt.Actor, own []byte, source origin) (delta, newOwn []byte, err error)
+	applyEncoded(op []byte, actor crdt.Actor, writerState []byte, source origin) (delta, newWriterState []byte, err error)
 	isStateIndependent(op []byte) bool // op has the same meaning when it is prepared without a state
 	renameEncoded(op []byte, renaming crdt.Renaming) ([]byte, error)
 }
@@ -31,8 +31,8 @@ type typedOperations[L any, D crdt.Lattice[D], O any] struct {
 	prepare func(state L, op O, now int64) O
 	// admit compares an operation with the state; see admission.go.
 	admit func(op O, state L, a *crdt.Admission)
-	// effect returns the delta of an operation. own is the actor's private state, such as its dot counter. It is nil at first.
-	effect func(op O, actor crdt.Actor, own []byte, source origin) (delta D, newOwn []byte, err error)
+	// effect returns the delta of an operation. writerState is the actor's private data, such as its dot counter. It is nil at first.
+	effect func(op O, actor crdt.Actor, writerState []byte, source origin) (delta D, newWriterState []byte, err error)
 	// observes reports whether an operation has a different meaning when it is prepared without the state. It is nil if no
 	// operation does.
 	observes func(O) bool
@@ -53,7 +53,7 @@ func (r *typedOperations[L, D, O]) prepareEncoded(state L, op []byte, now int64)
 	return scratch.Copy(r.ops.Append(scratch.Bytes(), r.prepare(state, o, now))), nil
 }
 
-func (r *typedOperations[L, D, O]) applyEncoded(op []byte, actor crdt.Actor, own []byte, source origin) (delta, newOwn []byte, err error) {
+func (r *typedOperations[L, D, O]) applyEncoded(op []byte, actor crdt.Actor, writerState []byte, source origin) (delta, newWriterState []byte, err error) {
 	o, err := r.ops.Decode(op)
 	if err == nil && source.past != nil && r.rebase != nil {
 		o, err = r.rebase(o, source.past)
@@ -63,12 +63,12 @@ func (r *typedOperations[L, D, O]) applyEncoded(op []byte, actor crdt.Actor, own
 		return nil, nil, err
 	}
 
-	d, newOwn, err := r.effect(o, actor, own, source)
+	d, newWriterState, err := r.effect(o, actor, writerState, source)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	return encodeDelta(r.deltas, d), newOwn, nil
+	return encodeDelta(r.deltas, d), newWriterState, nil
 }
 
 func (r *typedOperations[L, D, O]) isStateIndependent(op []byte) bool {

@@ -87,9 +87,9 @@ func newSetLattice(codec any, elemType *elementType) *setLattice {
 		needsNoPreparation: func(s *crdt.Set[encoding], op []byte) bool { return addsOneNewElement(s, op, elem) },
 		decodeAll:          func(deltas [][]byte) (*crdt.Set[encoding], error) { return crdt.DecodeSets(deltas, elem) },
 		// The delta of a single addition is written straight from the operation's bytes. It shares one allocation with
-		// newOwn.
-		fastEffect: func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool) {
-			m, err := decodeMinter(actor, own)
+		// newWriterState.
+		fastEffect: func(actor crdt.Actor, writerState, op []byte) (delta, newWriterState []byte, ok bool) {
+			m, err := decodeMinter(actor, writerState)
 			if err != nil {
 				return nil, nil, false
 			}

@@ -18,8 +18,8 @@ type VariableDeleter interface {
 	KeysToDelete(ctx context.Context, prefix ID) ([]string, error)
 }
 
-// DeleteVariable deletes a variable permanently. It is refused unless e is a VariableDeleter, and inside a transaction. e may be
-// nil.
+// DeleteVariable deletes a variable permanently. It fails if it is called inside a transaction, or if e is not a
+// VariableDeleter. e may be nil.
 func DeleteVariable(ctx context.Context, e Engine, variable ID) error {
 	d, err := deleterOf(ctx, e, variable)
 	if err != nil {

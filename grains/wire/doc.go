@@ -58,8 +58,8 @@
 // # How a variable changes
 //
 // Object.Prepare adds to an operation what the operation observes in a state. Lattice.Effect turns the operation into a delta on
-// behalf of one actor, and needs no state except that actor's own record. Each replica then joins the delta. The operations of
-// transactions and of devices are prepared first, and take effect in the ledger later.
+// behalf of one actor, and needs no state except that actor's private data, its writer state. Each replica then joins the delta.
+// The operations of transactions and of devices are prepared first, and take effect in the ledger later.
 //
 // # Files
 //

@@ -256,9 +256,9 @@ type Lattice interface {
 	// New returns an empty state.
 	New() Object
 	// Effect returns the delta of a prepared operation when actor applies it, or nil if it has no effect. An actor is a replica,
-	// the ledger or a device. own is the actor's private record for this variable (its dot counter, its row of a counter), and nil
-	// at first. newOwn replaces it, and must be durable before the delta becomes visible.
-	Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, err error)
+	// the ledger or a device. writerState is the actor's private data about this variable (its dot counter, its row of a counter),
+	// and nil at first. newWriterState replaces it, and must be durable before the delta becomes visible.
+	Effect(actor crdt.Actor, writerState, op []byte) (delta, newWriterState []byte, err error)
 }
 
 // LateLattice is a Lattice that supports transactions. A transaction prepares an operation at one replica, and the ledger applies
@@ -268,7 +268,7 @@ type LateLattice interface {
 	Lattice
 	// EffectAfter is like Effect, for an operation that also observes past. The error is ErrMissed if the type cannot tell what
 	// the operation would have been had it been prepared later. It must then be prepared again.
-	EffectAfter(actor crdt.Actor, own, op []byte, past Past) (delta, newOwn []byte, err error)
+	EffectAfter(actor crdt.Actor, writerState, op []byte, past Past) (delta, newWriterState []byte, err error)
 	// With returns the variable as a transaction sees it after its own prepared operations. It does not modify state.
 	With(state Object, ops [][]byte) (Object, error)
 }
@@ -284,9 +284,9 @@ type Past interface {
 	// Change returns the operation's id within its transaction; see ChangeNames. An operation may have observed the additions
 	// of earlier operations under provisional dots, which are derived from these ids.
 	Change() uint64
-	// Before returns the actor's own record as it was before an earlier operation of the same transaction. The record shows which
+	// Before returns the actor's writer state as it was before an earlier operation of the same transaction. It shows which
 	// real dots that operation received. found is false if the transaction has no operation with that id.
-	Before(change uint64) (own []byte, found bool)
+	Before(change uint64) (writerState []byte, found bool)
 }
 
 // ErrMissed is the error of an operation that has to be prepared again, at a replica that has the changes which it missed.

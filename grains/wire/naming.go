@@ -25,7 +25,7 @@ type NamingLattice interface {
 	// EffectAs is like Effect, but assigns and translates dots as n specifies. It also records in n what the operation has done.
 	// The delta is not valid if n then reports that the operation must be made at the silos. If an operation makes the type panic,
 	// EffectAs returns an error.
-	EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
+	EffectAs(actor crdt.Actor, writerState, op []byte, n *crdt.Naming) (delta, newWriterState []byte, err error)
 	// Blind reports whether an unprepared operation has the same meaning regardless of the variable's state.
 	Blind(op []byte) bool
 	// Sum returns the join of the deltas, or nil if it is empty.
@@ -49,5 +49,5 @@ type ExactLattice interface {
 	// EffectExactly is like EffectAs if n is not nil, and otherwise like EffectAfter, in which case past may be nil. Those two
 	// methods reduce an amount if a counter's row (the total of one actor) would overflow. EffectExactly returns an ErrTooLarge
 	// instead.
-	EffectExactly(actor crdt.Actor, own, op []byte, past Past, n *crdt.Naming) (delta, newOwn []byte, err error)
+	EffectExactly(actor crdt.Actor, writerState, op []byte, past Past, n *crdt.Naming) (delta, newWriterState []byte, err error)
 }

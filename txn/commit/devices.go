@@ -22,13 +22,13 @@ type devices struct {
 
 	all     *table[deviceKey, device]
 	expired expiredDevices
-	rows    Rows       // hold the receipts
-	records ownRecords // hold the tombstones
+	rows    Rows          // hold the receipts
+	records systemRecords // hold the tombstones
 	times   deviceTimes
 }
 
 // newDevices keeps the receipts in memory if rows is nil.
-func newDevices(rows Rows, records ownRecords, usage *usages) *devices {
+func newDevices(rows Rows, records systemRecords, usage *usages) *devices {
 	if rows == nil {
 		rows = newMemoryRows()
 	}

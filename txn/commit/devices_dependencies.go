@@ -42,7 +42,7 @@ func (t *Ties) Last() uint64 {
 // groups remembers which variables have been changed together by groups, in order to compute [Ties]. Most of its methods are in
 // devices_dependencies_records.go.
 type groups struct {
-	records ownRecords
+	records systemRecords
 	last    uint64 // see [Fed.Group]
 }
 

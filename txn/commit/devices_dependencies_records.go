@@ -16,7 +16,7 @@ import (
 // set is a set of variables that a group has changed together. The memberships of a variable list the variable sets that it has
 // recently belonged to. The queue of a principal links its variable sets, oldest first, to bound their total size and their age.
 //
-// All three are ownRecords of the kinds below, so they are included in snapshots and backups. Only this file writes them, so
+// All three are systemRecords of the kinds below, so they are included in snapshots and backups. Only this file writes them, so
 // decoding cannot fail.
 const variableSetsKind, queuesKind, setMembershipsKind = "martinelli.circles", "martinelli.circle-queues", "martinelli.seats"
 

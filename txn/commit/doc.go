@@ -237,7 +237,7 @@
 // have the turn and wait for the lock. An initiator whose attempt was aborted yields its turn, and queues to get it back.
 //
 // A table is a map that can be captured. The capture, a capturedTable, reads a frozen map (base) and the changes made since it was
-// frozen (overlay). ownRecords are system records that the ledger writes itself. Ledger.generation counts restores, so that code
+// frozen (overlay). systemRecords are the records that the ledger writes itself. Ledger.generation counts restores, so that code
 // which has released the lock can detect that the parts were replaced. Errors of the [Store] are often ignored where they occur:
 // the store remembers the first error, and the ledger is halted from then on. progress.haltOn halts the ledger on an [Unknown]
 // error.

@@ -33,7 +33,7 @@ func (Erase) tag() protowire.Number { return tagErase }
 // eraser applies [Erase]. It knows which parts of the ledger may contain a name or a value of the application. Its methods are in
 // erase_apply.go, which browser builds omit.
 type eraser struct {
-	records   ownRecords // hold the slots that grains have chosen
+	records   systemRecords // hold the slots that grains have chosen
 	taps      *taps
 	progress  *progress
 	outcomes  *outcomes
@@ -43,7 +43,7 @@ type eraser struct {
 }
 
 // deletedVariables records which variables are deleted, and since when. Its methods are in erase_variables.go, which browser builds omit.
-type deletedVariables struct{ records ownRecords }
+type deletedVariables struct{ records systemRecords }
 
 // In returns the tag under which the ledger records a deletion that came from another region without the variable's key. The tag
 // matches only a variable of the given kind, so no region can delete a local variable of another region.

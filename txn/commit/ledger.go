@@ -63,7 +63,7 @@ func NewLedger(c Config) *Ledger {
 func (l *Ledger) newParts(store Store) (p parts) {
 	p.progress = newProgress(l.config.Number)
 	p.states = newStates(store, l.config.Lister)
-	records := p.states.ownRecords()
+	records := p.states.systemRecords()
 	p.deleted = deletedVariables{records}
 	p.outcomes = newOutcomes(&l.config, p.progress, &l.faults)
 	p.regions = new(regions)
@@ -209,7 +209,7 @@ func (l *Ledger) applyCommand(c Command) Result {
 	case Left:
 		return l.variables.outbox.leave(c)
 	case MarkView:
-		return l.states.ownRecords().recordView(c)
+		return l.states.systemRecords().recordView(c)
 	case HandIn:
 		return l.pushes.apply(c)
 	case Erase:

@@ -32,13 +32,13 @@ func recordedViewKey() StateKey {
 }
 
 // recordedView returns the highest recorded view number, or 0.
-func (r ownRecords) recordedView() uint64 {
+func (r systemRecords) recordedView() uint64 {
 	number, _ := binary.Uvarint(r.get(recordedViewKey()))
 	return number
 }
 
 // recordView applies a MarkView.
-func (r ownRecords) recordView(c MarkView) Result {
+func (r systemRecords) recordView(c MarkView) Result {
 	if c.Number > r.recordedView() {
 		r.put(recordedViewKey(), binary.AppendUvarint(nil, c.Number))
 	}
@@ -51,5 +51,5 @@ func (l *Ledger) MarkedView() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 
-	return l.states.ownRecords().recordedView()
+	return l.states.systemRecords().recordedView()
 }

@@ -29,7 +29,7 @@ type regions struct {
 	changed bool // whether the entry that is being applied may have changed Region
 
 	config    *Config
-	records   ownRecords
+	records   systemRecords
 	progress  *progress
 	variables *variables
 	deleted   deletedVariables
@@ -39,8 +39,9 @@ type regions struct {
 // epoch returns the id of the ledger's current epoch.
 func (r *regions) epoch() uint64 { return max(1, xxh3.Hash(r.records.get(HistoryKey))) }
 
-// closedAt implements variableHooks.closedAt. A global variable is closed (accepts no operations) while [Region.Serves] is false,
-// or if its family is dropped.
+// closedAt implements variableHooks.closedAt. It returns 0 if the variable accepts operations, and otherwise the ledger position
+// at which it was deleted. It returns math.MaxUint64 for a global variable while [Region.Serves] is false, or if its family is
+// dropped.
 func (r *regions) closedAt(variable wire.ID) uint64 {
 	if kind := variable.Kind(); r.IsGlobal(kind) && (!r.Serves() || r.IsDropped(kind)) {
 		return math.MaxUint64
@@ -88,10 +89,10 @@ func (r *regions) apply(c Command) Result {
 		return r.applyImport(c).result()
 	case Republish:
 		return r.republish(c)
-	case Tidy:
+	case Tidy: // one step of maintenance: process a stored chunk of a state transfer, and remove some deleted data from the log
 		defer r.scrubNextBatch()
 		return r.processStagedChunk().result()
-	case Purge:
+	case Purge: // c.Done lists the erasures for which this region has replaced its files, which held the deleted data
 		if !r.Has().Covers(c.Done) {
 			return invalid("an erasure that was not applied cannot have been carried out")
 		}
@@ -100,7 +101,7 @@ func (r *regions) apply(c Command) Result {
 		}
 
 		r.Purged = r.Purged.With(c.Done...)
-		if c.Ask {
+		if c.Ask { // request that all regions replace their files
 			r.logOwn(GlobalEntry{Erases: true})
 		}
 	}
@@ -253,7 +254,7 @@ func (r *regions) applyImport(c Import) *LinkError {
 
 	*r.Other(c.From.Name) = LinkedRegion{ID: c.From, Has: c.Has, Purged: c.Purged}
 	r.drop(c.Dropped)
-	if c.Piece != nil {
+	if c.Piece != nil { // a chunk of a state transfer, which stage stores until all chunks have arrived
 		return r.stage(c.From.Name, c.After, c.Piece)
 	}
 	if !r.Has().Covers(c.After) {
@@ -315,7 +316,7 @@ func (r *regions) addOrigin(id crdt.Actor) (*Origin, *LinkError) {
 	switch o := r.origin(id); {
 	case o != nil:
 		return o, nil
-	case id == stageOrigin:
+	case id == stageOrigin: // zero, which is reserved for the stored chunks of a state transfer
 		return nil, LinkInvalid.Errorf("an entry has no origin")
 	case len(r.Origins) >= MaxOrigins:
 		return nil, tooManyOriginsError()
@@ -369,13 +370,14 @@ func (r *regions) join(changes []GlobalChange) {
 			continue
 		}
 
-		// A deletion has only the tag. The ledger knows the variable's key if it has ever logged a delta of it.
+		// A deletion has only the tag, a hash of the variable's id. The ledger knows the variable's key if it has ever logged a
+		// delta of it.
 		switch name, hasName := r.nameOf(c.Deletes); {
 		case name.isDeleted():
 			continue
 		case hasName:
 			r.eraser.deleteVariable(name.variable)
-		default:
+		default: // the key is unknown, so the variable is deleted by its tag
 			r.eraser.deleteUnnamed(c.Variable.Kind(), c.Deletes)
 		}
 

@@ -114,30 +114,30 @@ func (s *states) close() {
 	}
 }
 
-// ownRecords are system records that the ledger writes itself, outside of any transaction. Their kinds begin with "martinelli.",
+// systemRecords are the records that the ledger writes itself, outside of any transaction. Their kinds begin with "martinelli.",
 // and their state number is wire.PlaceState. So they are kept in memory, appear in no index, and are preserved by the snapshots of
 // all releases.
-type ownRecords struct{ memory *table[StateKey, state] }
+type systemRecords struct{ memory *table[StateKey, state] }
 
-func (s *states) ownRecords() ownRecords { return ownRecords{s.memory} }
+func (s *states) systemRecords() systemRecords { return systemRecords{s.memory} }
 
 // get returns nil if the record is absent.
-func (r ownRecords) get(k StateKey) []byte {
+func (r systemRecords) get(k StateKey) []byte {
 	s, _ := r.memory.get(k)
 	return s.value
 }
 
-func (r ownRecords) has(k StateKey) bool {
+func (r systemRecords) has(k StateKey) bool {
 	_, ok := r.memory.get(k)
 	return ok
 }
 
-func (r ownRecords) put(k StateKey, value []byte) { r.memory.put(k, state{value: value}) }
+func (r systemRecords) put(k StateKey, value []byte) { r.memory.put(k, state{value: value}) }
 
-func (r ownRecords) remove(k StateKey) { r.memory.remove(k) }
+func (r systemRecords) remove(k StateKey) { r.memory.remove(k) }
 
 // move gives a record another key, if it exists. It keeps the version.
-func (r ownRecords) move(from, to StateKey) {
+func (r systemRecords) move(from, to StateKey) {
 	if s, ok := r.memory.get(from); ok {
 		r.memory.put(to, s)
 		r.memory.remove(from)

@@ -54,14 +54,14 @@ func batchNameOf(key string) batchName {
 // spill is the part of an outbox that is in a store. After a failure of the store it may lack deltas, and the ledger is halted.
 type spill struct {
 	store   Store // if nil, nothing is spilled
-	records ownRecords
+	records systemRecords
 
 	trimmed uint64 // no batch ends at or before this position
 	last    uint64 // no batch ends after this position
 }
 
 // openSpill loads the existing batches of a store, which may be nil.
-func openSpill(store Store, records ownRecords) spill {
+func openSpill(store Store, records systemRecords) spill {
 	s := spill{store: store, records: records}
 	if store != nil {
 		s.eachIndex(func(name batchName, _ string) bool {

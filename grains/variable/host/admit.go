@@ -43,8 +43,8 @@ type (
 		Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
 	}
 	admittingLattice interface {
-		Skip(actor crdt.Actor, localMeta []byte, last uint64) ([]byte, error)
-		Minted(actor crdt.Actor, localMeta []byte) uint64
+		Skip(actor crdt.Actor, writerState []byte, last uint64) ([]byte, error)
+		Minted(actor crdt.Actor, writerState []byte) uint64
 		AdmitBlock(ops [][]byte) error
 	}
 )
@@ -367,11 +367,11 @@ func (r request) withChanges(changes []*commit.Change) request {
 // minted then counts as lost, if this replica lacks it although it has applied that part of the log. A dot that the ledger has
 // not minted yet never counts as lost, because it may still be assigned to another writer's element.
 func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error) {
-	// LedgerKeeps returns the ledger's metadata for the variable, and the ledger position as of which it is valid.
+	// LedgerKeeps returns the ledger's writer state for the variable, and the ledger position as of which it is valid.
 	var minted uint64
 	if l, ok := t.kind.Lattice.(admittingLattice); ok && r.resumed && h.cfg.LedgerKeeps != nil {
-		if localMeta, pos := h.cfg.LedgerKeeps(t.id); h.position.await(ctx, pos) {
-			minted = l.Minted(ledgerActor, localMeta)
+		if writerState, pos := h.cfg.LedgerKeeps(t.id); h.position.await(ctx, pos) {
+			minted = l.Minted(ledgerActor, writerState)
 		}
 	}
 

@@ -48,7 +48,7 @@ func (c *Capture) Each(f func(id wire.ID, state []byte) error) error {
 	}
 
 	err := storeOf(c.host.store).each(c.snapshot.(*pebble.Snapshot), func(id wire.ID, recordType byte, _ uint64, value []byte) error {
-		if recordType == recordTypeLocalMeta { // replica-local metadata is specific to this store, which a restored cluster does not have
+		if recordType == recordTypeWriterState { // the writer state is specific to this store, which a restored cluster does not have
 			return nil
 		}
 

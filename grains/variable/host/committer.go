@@ -151,7 +151,7 @@ func firstError(errs ...error) error {
 // unsafe: all replicas could be removed while they are down, and the ledger would then discard the deltas.
 func (c *committer) write(batch []*entry, mustSync bool) error {
 	b := storeOf(c.store).db.NewBatch()
-	localMeta := map[*variable][]byte{}
+	writerState := map[*variable][]byte{}
 	var key []byte
 	for _, e := range batch {
 		v := e.variable
@@ -191,14 +191,14 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 		key = appendLogKey(key[:0], v.id, e.seq)
 		_ = b.Set(key, e.delta, nil) // a batch in memory cannot fail
 
-		if e.localMeta != nil {
-			localMeta[v] = e.localMeta // later records supersede earlier ones
+		if e.writerState != nil {
+			writerState[v] = e.writerState // later records supersede earlier ones
 		}
 	}
 
-	if !c.cfg.hooks.skipLocalMeta.On() {
-		for v, record := range localMeta {
-			_ = b.Set(recordKey(v.id, recordTypeLocalMeta), record, nil)
+	if !c.cfg.hooks.skipWriterState.On() {
+		for v, record := range writerState {
+			_ = b.Set(recordKey(v.id, recordTypeWriterState), record, nil)
 		}
 	}
 
@@ -251,8 +251,8 @@ func (c *committer) publish(batch []*entry) {
 		if e.staysUnlogged && e.err == nil {
 			c.unlogged.addJoined(e.variable, e.delta)
 		}
-		if e.localMeta != nil {
-			e.variable.joinedLocalMeta = e.localMeta
+		if e.writerState != nil {
+			e.variable.joinedWriterState = e.writerState
 		}
 	}
 

@@ -68,9 +68,9 @@ type Config struct {
 	MayChange func(kind string) error
 	// MayApply is like MayChange, for one operation. It may be nil.
 	MayApply func(variable wire.ID, op []byte) error
-	// LedgerKeeps returns the metadata of the ledger's actor for a variable (such as its dot counter), as this silo's replica of
+	// LedgerKeeps returns the writer state of the ledger's actor for a variable (such as its dot counter), as this silo's replica of
 	// the ledger has it, and that replica's position. It may be nil.
-	LedgerKeeps func(variable wire.ID) (localMeta []byte, pos uint64)
+	LedgerKeeps func(variable wire.ID) (writerState []byte, pos uint64)
 	// CatchUp returns a ledger position that includes everything that was committed before the call. It may be nil.
 	CatchUp func(context.Context) (pos uint64, err error)
 	// Heir returns the successor of an actor, which inherits its rights to bounded counters. The result is zero unless the actor
@@ -109,8 +109,8 @@ type Config struct {
 
 // hooks disable individual safety measures, so that tests can show that each is needed.
 type hooks struct {
-	skipLocalMeta faults.Switch // do not store the replica-local metadata of variables
-	ackBeforeSync faults.Switch // answer writers before their writes are durable
+	skipWriterState faults.Switch // do not store the writer states of variables
+	ackBeforeSync   faults.Switch // answer writers before their writes are durable
 
 	serveWithoutCatchUp faults.Switch // a new replica serves before it has caught up
 	trustOldViews       faults.Switch // omit deltas of the ledger even if the view is outdated: see Config.isReplaying

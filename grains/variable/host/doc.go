@@ -50,8 +50,8 @@
 //     stands for a silo across all its incarnations. Its actor mints the dots of the writes that the silo makes. The ledger has a
 //     separate actor, for transactions and for the changes that devices push through a silo's gateway, which is the part of a
 //     silo that serves devices.
-//   - The replica-local metadata of a variable (localMeta) is private to one store, such as its dot counter or its row of a
-//     counter (the totals that this store has contributed). Packages variable and wire pass it as the parameter own.
+//   - The writer state of a variable is the data that is private to one store, such as its dot counter or its row of a counter
+//     (the totals that this store has contributed).
 //   - A variable is stored as a base state and a log of deltas. To log a delta is to write it to the store. An unlogged delta
 //     came from the ledger, and is not in the store yet.
 //   - A packed variable is in memory, but encoded. An unloaded variable is only in the store, and has a stub in memory, which
@@ -89,7 +89,7 @@
 //  2. The replica admits the operation, which means that it validates it against its state. If the replica lacks changes that the
 //     writer has observed, it leaves the write to the next replica. New dots are numbered above all dots of this store that the
 //     state has seen.
-//  3. Under the variable's lock, the operation is turned into a delta and new replica-local metadata. Both go into the queue.
+//  3. Under the variable's lock, the operation is turned into a delta and a new writer state. Both go into the queue.
 //  4. The committer writes all queued entries as one batch, with one fsync.
 //  5. Only then does the committer join the delta, pass the novelty to the state machine and the watchers, and answer the writer.
 //  6. The state machine sends the novelty to the other replicas, which join it immediately and queue it. Once it is durable, they
@@ -164,7 +164,7 @@
 //   - A variable that cannot be read from the store appears to be absent, so callers check table.err before they trust an
 //     absence.
 //   - variable.lock acquires variable.mu, and then joins the unlogged deltas that the state lacks.
-//   - variable.localMeta is the replica-local metadata as of the last queued write, and variable.joinedLocalMeta is the same as
+//   - variable.writerState is current as of the last queued write, and variable.joinedWriterState as
 //     of the last joined write.
 //
 // The queue holds entries, usually with one delta each. The second argument of put selects whether to wait while the queue is
@@ -212,9 +212,9 @@
 //
 // # Why it is safe
 //
-// No dot is minted twice. A dot of this store is not visible, even to a local reader, before the replica-local metadata that
+// No dot is minted twice. A dot of this store is not visible, even to a local reader, before the writer state that
 // counts it is durable. A dot that was visible and then lost in a crash would be minted again, and the second element with that
-// dot would vanish everywhere. For the same reason, an empty variable keeps its state and its replica-local metadata until it is
+// dot would vanish everywhere. For the same reason, an empty variable keeps its state and its writer state until it is
 // deleted (unload.go).
 //
 // A membership change loses no write. A silo that ceases to be a replica hands over the changes that the other replicas lack

@@ -132,7 +132,7 @@ func TestDotsAreNotReused(t *testing.T) {
 	require.Equal(t, "b", elements)
 	require.EqualValues(t, 3, counted)
 
-	elements, counted = run(hooks{skipLocalMeta: true})
+	elements, counted = run(hooks{skipWriterState: true})
 	require.Equal(t, "", elements, "without the check the element must be lost")
 	require.EqualValues(t, 2, counted)
 }

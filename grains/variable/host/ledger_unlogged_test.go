@@ -19,18 +19,18 @@ import (
 
 // fakeLedger creates the deltas that a ledger would: each adds the text of its position to a set.
 type fakeLedger struct {
-	t         *testing.T
-	pos       uint64
-	localMeta []byte
+	t           *testing.T
+	pos         uint64
+	writerState []byte
 }
 
 func (b *fakeLedger) add(id wire.ID, hosts ...*Host) { b.apply(id, add(fmt.Sprint(b.pos+1)), hosts...) }
 
 func (b *fakeLedger) apply(id wire.ID, op []byte, hosts ...*Host) {
 	b.pos++
-	delta, localMeta, err := kinds()[id.Kind()].Variable().Lattice.Effect(7, b.localMeta, op)
+	delta, writerState, err := kinds()[id.Kind()].Variable().Lattice.Effect(7, b.writerState, op)
 	require.NoError(b.t, err)
-	b.localMeta = localMeta
+	b.writerState = writerState
 
 	for _, h := range hosts {
 		require.NoError(b.t, h.ApplyAt(b.pos, []Delta{{id, delta}}))

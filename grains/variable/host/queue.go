@@ -50,7 +50,7 @@ type entry struct {
 	variable     *variable // nil for a barrier, which has no delta and is done when all earlier entries of its list are durable
 	delta        []byte
 	packed       summary    // the summary of delta as a state, if it may stay encoded: see variable_packed.go
-	localMeta    []byte     // the variable's new replica-local metadata, or nil if it is unchanged
+	writerState  []byte     // the variable's new writer state, or nil if it is unchanged
 	receipt      string     // the idempotency id of the write, or ""
 	noveltySeq   uint64     // the replica.Machine's number for a delta that it has already joined; if 0, the delta is joined once it is durable
 	noRelay      bool       // other replicas are assumed to have the delta, so it is not sent to them; comparisons repair any that do not
@@ -77,7 +77,7 @@ type entry struct {
 }
 
 func (e *entry) size() int {
-	return len(e.delta) + len(e.localMeta) + len(e.storageSilos) + len(e.history) + 64
+	return len(e.delta) + len(e.writerState) + len(e.storageSilos) + len(e.history) + 64
 }
 
 func newQueue(self view.SiloID) *queue {

@@ -26,7 +26,7 @@ import (
 // variables that have had such deltas.
 //
 // The variables follow. Under its prefix, each variable has a base (a state), a log of the later deltas by sequence number, and
-// its replica-local metadata, such as this store's dot counter.
+// its writer state, such as this store's dot counter.
 //
 // Receipts come last. A receipt records the idempotency id of a recent write, so that a retry of that write is not applied twice
 // (receipts.go).
@@ -43,9 +43,9 @@ var (
 )
 
 const (
-	recordTypeBase      = 'b'
-	recordTypeLog       = 'l'
-	recordTypeLocalMeta = 'o'
+	recordTypeBase        = 'b'
+	recordTypeLog         = 'l'
+	recordTypeWriterState = 'o'
 )
 
 // prefix returns the common key prefix of a variable's records. The kind and the key are each preceded by their length, so that
@@ -89,7 +89,7 @@ func parseKey(b []byte) (id wire.ID, recordType byte, seq uint64, err error) {
 	switch {
 	case recordType == recordTypeLog && len(b) == 8:
 		return id, recordType, binary.BigEndian.Uint64(b), nil
-	case (recordType == recordTypeBase || recordType == recordTypeLocalMeta) && len(b) == 0:
+	case (recordType == recordTypeBase || recordType == recordTypeWriterState) && len(b) == 0:
 		return id, recordType, 0, nil
 	}
 
@@ -272,7 +272,7 @@ func (s *store) storageSilos() (*view.Table, error) {
 }
 
 // each calls f with every stored record, variable by variable. For each variable, the base comes first, then the log in order,
-// and then the replica-local metadata. value is valid only during the call. reader is the database or a snapshot of it.
+// and then the writer state. value is valid only during the call. reader is the database or a snapshot of it.
 func (s *store) each(reader pebble.Reader, f func(id wire.ID, recordType byte, seq uint64, value []byte) error) error {
 	return s.eachWithPrefix(reader, variablesFrom, f)
 }

@@ -134,7 +134,7 @@ func (s *store) variables(reader pebble.Reader, prefix []byte, lattice func(wire
 	return each(v)
 }
 
-// restore applies one stored record to a variable. Records come in the order base, log, replica-local metadata. For the
+// restore applies one stored record to a variable. Records come in the order base, log, writer state. For the
 // committer, the variable tracks the sizes of its base and its log, and the log's sequence numbers from first to next-1.
 func (s *store) restore(v *variable, recordType byte, seq uint64, value []byte) error {
 	switch recordType {
@@ -154,9 +154,9 @@ func (s *store) restore(v *variable, recordType byte, seq uint64, value []byte) 
 
 		v.log += len(value)
 		v.next = seq + 1
-	case recordTypeLocalMeta:
-		v.localMeta = value
-		v.joinedLocalMeta = value
+	case recordTypeWriterState:
+		v.writerState = value
+		v.joinedWriterState = value
 	}
 
 	v.large.Store(v.base+v.log > largeBytes)

@@ -75,7 +75,7 @@ func (h *Host) Undeclared(each func(id wire.ID, chunk []byte) error) error {
 func (s *store) chunks(prefix []byte, each func(id wire.ID, chunk []byte) error) error {
 	return s.whileOpen(func() error {
 		return s.eachWithPrefix(s.db, prefix, func(id wire.ID, recordType byte, _ uint64, value []byte) error {
-			if recordType == recordTypeLocalMeta || len(value) == 0 {
+			if recordType == recordTypeWriterState || len(value) == 0 {
 				return nil
 			}
 			return each(id, value)

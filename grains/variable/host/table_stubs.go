@@ -47,7 +47,7 @@ func (t *table) unload(v *variable, s summary) bool {
 	defer v.mu.Unlock()
 
 	// The store lacks a queued write, or a delta of the ledger.
-	if !bytes.Equal(v.localMeta, v.joinedLocalMeta) || v.unlogged != nil {
+	if !bytes.Equal(v.writerState, v.joinedWriterState) || v.unlogged != nil {
 		return false
 	}
 

@@ -18,7 +18,7 @@ import (
 //
 // An empty variable is unloaded after a second, and its log is deleted from the disk. Its state must stay, because it records
 // what was removed. A former replica, or a silo that starts with an old directory, may have missed the removal and would bring
-// the elements back. So would the ledger's log, which is replayed after a restart. The replica-local metadata must stay too, or
+// the elements back. So would the ledger's log, which is replayed after a restart. The writer state must stay too, or
 // this store would mint the same dots again.
 
 const (

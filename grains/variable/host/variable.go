@@ -16,15 +16,15 @@ type variable struct {
 	id      wire.ID
 	lattice wire.Lattice
 
-	mu        sync.Mutex
-	decoded   wire.Object    // nil before its first use, and while it is packed (kept encoded): see variable_packed.go
-	packed    []byte         // the encoded state while decoded is nil; nil if the state is empty
-	localMeta []byte         // the replica-local metadata, as of the last write that is queued
-	unlogged  *unloggedDelta // the newest delta of the ledger that is not in the store: see ledger_unlogged.go
-	hash      uint64         // the cached hash of the object
-	unjoined  int32          // how many of the newest unlogged deltas the object lacks
-	hashed    bool           // hash is up to date
-	nonEmpty  bool           // the object is known to be non-empty, so a listing of keys need not inspect it
+	mu          sync.Mutex
+	decoded     wire.Object    // nil before its first use, and while it is packed (kept encoded): see variable_packed.go
+	packed      []byte         // the encoded state while decoded is nil; nil if the state is empty
+	writerState []byte         // this store's private data, such as its dot counter, as of the last write that is queued
+	unlogged    *unloggedDelta // the newest delta of the ledger that is not in the store: see ledger_unlogged.go
+	hash        uint64         // the cached hash of the object
+	unjoined    int32          // how many of the newest unlogged deltas the object lacks
+	hashed      bool           // hash is up to date
+	nonEmpty    bool           // the object is known to be non-empty, so a listing of keys need not inspect it
 
 	unloaded atomic.Bool   // the variable has left the table, which creates a new one when needed; set under mu
 	large    atomic.Bool   // its stored size exceeds largeBytes
@@ -32,12 +32,12 @@ type variable struct {
 	used     atomic.Uint32 // a bit for each idleList: the variable was used since it was added to that list
 
 	// Owned by the committer:
-	base            int    // bytes of the stored base
-	log             int    // bytes of the stored log
-	first, next     uint64 // the log's sequence numbers: [first, next)
-	joinedLocalMeta []byte // localMeta as of the last write that is joined into the object
-	writtenInBatch  bool   // the current batch has written to its log
-	closingGaps     bool   // closeGaps has queued a delta, and its log is rewritten after that: see variable_gaps.go
+	base              int    // bytes of the stored base
+	log               int    // bytes of the stored log
+	first, next       uint64 // the log's sequence numbers: [first, next)
+	joinedWriterState []byte // writerState as of the last write that is joined into the object
+	writtenInBatch    bool   // the current batch has written to its log
+	closingGaps       bool   // closeGaps has queued a delta, and its log is rewritten after that: see variable_gaps.go
 }
 
 // largeBytes is the stored size above which a variable counts as large. For example, a large variable is not hashed for each update

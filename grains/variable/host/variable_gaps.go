@@ -12,7 +12,7 @@ import (
 
 // gapCloser is an object that may have such gaps.
 type gapCloser interface {
-	CloseGaps(actor crdt.Actor, localMeta []byte) ([]byte, error)
+	CloseGaps(actor crdt.Actor, writerState []byte) ([]byte, error)
 }
 
 // closeGaps queues the delta that closes the gaps between this store's dots in a variable, and reports whether it has queued one.
@@ -28,7 +28,7 @@ func (v *variable) closeGaps(cfg *Config, q *queue) bool {
 	var err error
 	v.use(func(o wire.Object) {
 		if g, ok := o.(gapCloser); ok {
-			delta, err = g.CloseGaps(cfg.Actor, v.joinedLocalMeta)
+			delta, err = g.CloseGaps(cfg.Actor, v.joinedWriterState)
 		}
 	})
 

@@ -10,10 +10,10 @@ import (
 )
 
 // This is the last step of a write at its replica, after guarantees.go and the rightsManager (rights.go). It runs on the caller's
-// goroutine. The type writer does not change the state. It queues the delta with the variable's new replica-local metadata (this
+// goroutine. The type writer does not change the state. It queues the delta with the variable's new writer state (this
 // store's dot counter, or its row of a counter, which holds the totals that it has contributed), and waits. The committer makes
 // both durable, and only then joins the delta. The state that admits a write may therefore lack earlier writes, but
-// variable.localMeta is always up to date.
+// variable.writerState is always up to date.
 
 // writer performs writes at this replica. It passes an operation to the admitter, turns it into a delta with this store's dots,
 // and queues the delta. It applies a write with an idempotency id only once: see receipts.go.
@@ -55,7 +55,7 @@ func (w *writer) mutate(ctx context.Context, t target, op []byte, idempotencyID 
 }
 
 // enqueue turns an operation into a delta and queues it. The entry is nil if the operation changes nothing. enqueue holds the
-// variable's lock throughout, so the updates of its replica-local metadata are queued in the order in which they were made.
+// variable's lock throughout, so the updates of its writer state are queued in the order in which they were made.
 func (w *writer) enqueue(v *variable, op []byte, p *placement, receipt string, a *admission) (*entry, error) {
 	v.lock()
 	defer v.mu.Unlock()
@@ -71,20 +71,20 @@ func (w *writer) enqueue(v *variable, op []byte, p *placement, receipt string, a
 		return nil, err
 	}
 
-	localMeta := v.localMeta
+	writerState := v.writerState
 	prepared, err := w.admitter.prepare(v.object(), op, a)
 
 	// a.Last is this store's last dot that the state has seen. A removal may have referred to dots before they were minted, and
 	// an addition with such a dot would count as removed. Skip therefore moves the counter past it.
-	if l, ok := v.lattice.(admittingLattice); ok && err == nil && !w.cfg.hooks.skipLocalMeta.On() {
-		localMeta, err = l.Skip(w.cfg.Actor, localMeta, a.Last)
+	if l, ok := v.lattice.(admittingLattice); ok && err == nil && !w.cfg.hooks.skipWriterState.On() {
+		writerState, err = l.Skip(w.cfg.Actor, writerState, a.Last)
 	}
 
 	if err != nil {
 		return nil, err
 	}
 
-	delta, localMeta, err := w.effect(v.lattice, localMeta, prepared)
+	delta, writerState, err := w.effect(v.lattice, writerState, prepared)
 	if err != nil {
 		return nil, err
 	}
@@ -95,35 +95,35 @@ func (w *writer) enqueue(v *variable, op []byte, p *placement, receipt string, a
 		return nil, err
 	}
 
-	e := &entry{variable: v, delta: delta, localMeta: localMeta, placement: p, isLocalWrite: true, receipt: receipt, done: make(chan error, 1)}
+	e := &entry{variable: v, delta: delta, writerState: writerState, placement: p, isLocalWrite: true, receipt: receipt, done: make(chan error, 1)}
 	e.handoverDue = !p.holds(w.cfg.Kinds[v.id.Kind()].Variable(), v.id) // even a former replica lends rights, and accepts retries
-	if bytes.Equal(localMeta, v.localMeta) {
-		e.localMeta = nil
+	if bytes.Equal(writerState, v.writerState) {
+		e.writerState = nil
 	}
 
 	if err := w.queue.put(e, false); err != nil {
 		return nil, err
 	}
 
-	v.localMeta = localMeta
+	v.writerState = writerState
 	return e, nil
 }
 
 // effect computes the delta of an admitted write. The state that admitted the write lacks the writes that are waiting for the
 // disk, and those may have filled this store's row of a counter. Effect would then truncate the amount, so EffectExactly is used,
 // which refuses the write instead.
-func (w *writer) effect(l wire.Lattice, localMeta, op []byte) (delta, newLocalMeta []byte, err error) {
+func (w *writer) effect(l wire.Lattice, writerState, op []byte) (delta, newWriterState []byte, err error) {
 	exact, ok := l.(wire.ExactLattice)
 	if !ok {
-		return l.Effect(w.cfg.Actor, localMeta, op)
+		return l.Effect(w.cfg.Actor, writerState, op)
 	}
 
-	delta, newLocalMeta, err = exact.EffectExactly(w.cfg.Actor, localMeta, op, nil, nil)
+	delta, newWriterState, err = exact.EffectExactly(w.cfg.Actor, writerState, op, nil, nil)
 	if errors.Is(err, wire.ErrTooLarge) {
 		err = fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
 	}
 
-	return delta, newLocalMeta, err
+	return delta, newWriterState, err
 }
 
 // checkDelta verifies that a delta can be decoded before it is stored, and reports whether it contains any change.

@@ -25,9 +25,9 @@ type variable struct {
 	needsHandover  bool      // whether it has changed while outside the interest, and no delivery includes that change yet
 	deliverOnLeave bool      // whether this node has written to it, or has accepted a delivery of it
 
-	actor      crdt.Actor // the replica id of this node's writes; 0 before the first write
-	actorState []byte     // the private record of actor for this variable, such as its count of dots
-	writes     int
+	actor       crdt.Actor // the replica id of this node's writes; 0 before the first write
+	writerState []byte     // the private data of actor about this variable, such as its count of dots
+	writes      int
 }
 
 type novelty struct {
@@ -40,7 +40,7 @@ type novelty struct {
 const gapWrites = 256
 
 type gapCloser interface {
-	CloseGaps(actor crdt.Actor, own []byte) ([]byte, error)
+	CloseGaps(actor crdt.Actor, writerState []byte) ([]byte, error)
 }
 
 // newActor chooses a random replica id for the variables that are first written from now on. 0 means no id, and the ids from
@@ -147,7 +147,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 			return err
 		}
 
-		delta, actorState, err := v.effect(m.cfg.Kinds[id.Kind()].Lattice, prepared)
+		delta, writerState, err := v.effect(m.cfg.Kinds[id.Kind()].Lattice, prepared)
 		if err != nil {
 			return err
 		}
@@ -158,7 +158,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 			return err
 		}
 
-		v.actorState = actorState
+		v.writerState = writerState
 		v.deliverOnLeave = true
 		m.closeGaps(v)
 
@@ -167,17 +167,17 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 }
 
 // effect turns an operation into a delta. It refuses an amount that the node's count in a counter cannot hold.
-func (v *variable) effect(l wire.Lattice, op []byte) (delta, actorState []byte, err error) {
+func (v *variable) effect(l wire.Lattice, op []byte) (delta, writerState []byte, err error) {
 	if exact, ok := l.(wire.ExactLattice); ok {
-		return exact.EffectExactly(v.actor, v.actorState, op, nil, nil)
+		return exact.EffectExactly(v.actor, v.writerState, op, nil, nil)
 	}
-	return l.Effect(v.actor, v.actorState, op)
+	return l.Effect(v.actor, v.writerState, op)
 }
 
 func (m *Machine) closeGaps(v *variable) {
 	v.writes++
 	if g, ok := v.state.(gapCloser); ok && v.writes%gapWrites == 0 {
-		if delta, err := g.CloseGaps(v.actor, v.actorState); err == nil {
+		if delta, err := g.CloseGaps(v.actor, v.writerState); err == nil {
 			_ = m.join(v, delta, 0) // gaps that remain only cost space
 		}
 	}

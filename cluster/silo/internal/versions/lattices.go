@@ -16,8 +16,8 @@ import (
 // lattices (CRDT types). The ledger calls them as it applies its log. A variable or a field that the build lacks yields a
 // *commit.Unknown, which halts the ledger.
 //
-// An effect turns an operation into a delta. It must be deterministic, because each replica of the ledger computes it. own is the
-// state that the ledger keeps for the variable, and newOwn replaces it. The functions are:
+// An effect turns an operation into a delta. It must be deterministic, because each replica of the ledger computes it. writerState
+// is the private data that the ledger keeps about the variable, and newWriterState replaces it. The functions are:
 //
 //	Effect        computes the effect of a transaction's operation
 //	EffectAfter   the same, but the operation also observes past: what other transactions have changed since it was prepared
@@ -82,31 +82,31 @@ func (s *Lattices) latticeFor(variable wire.ID, op []byte) (wire.Lattice, error)
 // changes.
 func (s *Lattices) LedgerConfig(initialMembers []consensus.Server) commit.Config {
 	config := commit.Config{
-		Effect: func(variable wire.ID, own, op []byte) (delta, newOwn []byte, err error) {
+		Effect: func(variable wire.ID, writerState, op []byte) (delta, newWriterState []byte, err error) {
 			l, err := s.latticeFor(variable, op)
 			if err != nil {
 				return nil, nil, err
 			}
-			return l.Effect(ledgerActor, own, op)
+			return l.Effect(ledgerActor, writerState, op)
 		},
-		EffectAfter: func(variable wire.ID, own, op []byte, past wire.Past) (delta, newOwn []byte, err error) {
+		EffectAfter: func(variable wire.ID, writerState, op []byte, past wire.Past) (delta, newWriterState []byte, err error) {
 			l, err := s.latticeFor(variable, op)
 			if err != nil {
 				return nil, nil, err
 			}
 			if l, ok := l.(wire.LateLattice); ok {
-				return l.EffectAfter(ledgerActor, own, op, past)
+				return l.EffectAfter(ledgerActor, writerState, op, past)
 			}
 
-			return l.Effect(ledgerActor, own, op)
+			return l.Effect(ledgerActor, writerState, op)
 		},
-		EffectAs: func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
+		EffectAs: func(variable wire.ID, writerState, op []byte, n *crdt.Naming) (delta, newWriterState []byte, err error) {
 			l, err := s.latticeFor(variable, op)
 			if err != nil {
 				return nil, nil, err
 			}
 			if l, ok := l.(wire.NamingLattice); ok {
-				return l.EffectAs(ledgerActor, own, op, n)
+				return l.EffectAs(ledgerActor, writerState, op, n)
 			}
 
 			return nil, nil, errors.New("its type takes no changes of devices")
