@@ -542,6 +542,11 @@ func TestTheRecordHasThePositionOfTheLastLoss(t *testing.T) {
 // A region that has lost data must send its states to the others, because they have yet to get its own writes. Its vector also
 // counts the writes of a third region, which the receiver would then never ask for.
 func TestWhatTheStatesOfASenderLackIsFetchedFromAThirdRegion(t *testing.T) {
+	t.Run("that is linked", func(t *testing.T) { fetchFromAThirdRegion(t, false) })
+	t.Run("that the sender has removed for a while", func(t *testing.T) { fetchFromAThirdRegion(t, true) })
+}
+
+func fetchFromAThirdRegion(t *testing.T, isRemoved bool) {
 	w := calmWorld(t, 1500)
 	w.readEvery = 0
 	eu, us, asia := w.three()
@@ -559,6 +564,7 @@ func TestWhatTheStatesOfASenderLackIsFetchedFromAThirdRegion(t *testing.T) {
 		w.RunFor(500 * ms)
 	}
 
+	eu.do(commit.SetOther{Name: "us", Removed: isRemoved})
 	eu.loseStore("a")
 	w.RunFor(time.Second)
 	w.Partition([]machine.NodeID{us.node})
@@ -566,6 +572,7 @@ func TestWhatTheStatesOfASenderLackIsFetchedFromAThirdRegion(t *testing.T) {
 	require.Len(t, asia.look().Sets["b"], 40, "it has the states of eu")
 
 	w.Heal()
+	eu.do(commit.SetOther{Name: "us"})
 	for range 3 * repairDelay / time.Second { // The repairs end although the writes do not.
 		for _, c := range w.all {
 			c.write("b")

@@ -214,9 +214,10 @@ func (p Repair) hasJoinedIncompleteStates(r *commit.Region) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(p.Doubtful)), r.Has().Covers)
 }
 
-// lostEntriesFor returns the entries that this region's states may lack, and that a region other than the receiver may have.
+// lostEntriesFor returns the entries that this region's states may lack, and that a region other than the receiver may have. A
+// removed region counts too, because it may be linked again, or may still be linked with the receiver.
 func (p Repair) lostEntriesFor(receiver string) commit.Vector {
-	if slices.ContainsFunc(p.From, func(name string) bool { return name != receiver }) {
+	if slices.ContainsFunc(slices.Concat(p.From, p.Deferred), func(name string) bool { return name != receiver }) {
 		return p.Lost
 	}
 	return nil
