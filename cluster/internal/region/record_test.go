@@ -588,6 +588,57 @@ func fetchFromAThirdRegion(t *testing.T, isRemoved bool) {
 	w.requireRest()
 }
 
+// The first chunks lack data, but the sender has been repaired by the time that the transfer could resume.
+func TestATransferBeginsAgainIfItsSenderIsRepaired(t *testing.T) {
+	w := calmWorld(t, 1500)
+	w.readEvery = 0
+	w.sender.FrameBytes = 1
+	eu, us, asia := w.three()
+	w.RunFor(2 * time.Second)
+	w.Partition([]machine.NodeID{asia.node})
+
+	lost := []string{"a", "b", "c"}
+	for range 40 {
+		us.write(lost...)
+		w.RunFor(500 * ms)
+	}
+
+	w.Partition([]machine.NodeID{eu.node}, []machine.NodeID{us.node}, []machine.NodeID{asia.node})
+	for range 40 {
+		eu.write("ada-lovelace", "charles-babbage")
+		w.RunFor(500 * ms)
+	}
+
+	eu.loseStore(lost...)
+	w.RunFor(time.Second)
+	w.Partition([]machine.NodeID{us.node})
+
+	isStaged := func(name string) bool {
+		tag := commit.TagOf(setID(name))
+		done := asia.leader.Region().Stage.Transfer.Done
+		return bytes.Compare(tag[:], done[:]) <= 0
+	}
+	require.True(t, w.RunUntil(func() bool { return slices.ContainsFunc(lost, isStaged) }, time.Minute))
+
+	w.Heal()
+	w.Partition([]machine.NodeID{asia.node})
+	w.RunFor(2 * repairDelay)
+	require.Equal(t, "eu", asia.leader.Region().Stage.Sender)
+	require.Equal(t, []string{"asia"}, eu.record().Repair.From)
+
+	w.Heal()
+	w.Cut(us.node, asia.node)
+	w.RunFor(2 * repairDelay)
+	w.Heal()
+	w.RunFor(2 * repairDelay)
+
+	for _, name := range lost {
+		require.Len(t, asia.look().Sets[name], 40, name)
+	}
+
+	w.requireRest()
+}
+
 func TestTwoLinksEachKeepWhatTheirStatesMayLack(t *testing.T) {
 	ofEU := commit.Vector{{Origin: 1, Number: 5}}
 	ofAsia := commit.Vector{{Origin: 2, Number: 7}}

@@ -236,6 +236,13 @@ func (a *outgoingStream) sendStates() error {
 	// In another restore epoch (Era), the ledger may have been rolled back, and lack what was sent. After a loss or an outage, what
 	// was sent may be incomplete.
 	epoch := a.Ledger.Era() + a.record.Repair.incidents()
+
+	// The receiver learns only from the last chunk that the states may lack data. So a transfer that began with such states must not
+	// resume after their repair.
+	if len(a.record.Repair.lostEntriesFor(a.from.Name)) > 0 {
+		epoch = ^epoch
+	}
+
 	a.transfer = a.staged
 	if a.staged.Era != epoch {
 		a.transfer = commit.Transfer{Era: epoch, Start: region.Has()}
