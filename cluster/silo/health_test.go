@@ -67,7 +67,7 @@ func TestAClockThatIsOff(t *testing.T) {
 		require.Equal(t, []string{"c:1"}, r.Troubles[0].Silos)
 		require.Len(t, r.Problems, 1)
 		require.Empty(t, r.Warnings, "the problem says it")
-		require.Regexp(t, `level=WARN .* silo=c:1 area=silo name=clock .* cause="the clock of c:1 is 3600.0 s behind" next="Set it`, log.String())
+		require.Regexp(t, `level=WARN .* silo=c:1 area=silo name=clock .* cause="the clock of c:1 is 3600.0 s behind" next="Correct it`, log.String())
 		require.NotRegexp(t, `silo=[ab]:1 area=silo`, log.String())
 
 		metrics := httptest.NewRecorder()
