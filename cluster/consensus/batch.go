@@ -7,7 +7,7 @@ import (
 )
 
 // An entry of the raft log is a batch: one byte of format version, then each entry as its length (uvarint) and its bytes. An
-// empty batch is valid, and is used to confirm leadership.
+// empty batch is valid, and is used to establish or confirm leadership.
 const batchVersion = 1
 
 // typicalBatchLen is the number of entries that a batch can be split into without a heap allocation.

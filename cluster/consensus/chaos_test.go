@@ -71,7 +71,7 @@ func (c *chaos) observe(g *Group) {
 	c.watchers.Go(func() {
 		for {
 			_, changed := g.Leadership()
-			if term := g.confirmedTerm.Load(); term > 0 {
+			if term := g.establishedTerm.Load(); term > 0 {
 				if was, known := c.reigns.LoadOrStore(term, g.cfg.Self.ID); known && was != g.cfg.Self.ID {
 					said := fmt.Sprintf("%s and %s both led in term %d", was, g.cfg.Self.ID, term)
 					c.twice.Store(&said)

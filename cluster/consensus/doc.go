@@ -36,7 +36,7 @@
 //   - hello: the message that identifies the dialling store at the start of each connection (transport.go).
 //   - [Guard]: the hook that authenticates and secures each connection before the hello, for example with TLS.
 //   - [Standing]: a store's membership status: waiting, nonvoter, voter or removed.
-//   - confirmed: a leader is confirmed once it has applied the first batch of its term (leadership.go).
+//   - established leader: a leader that has applied the first batch of its term (leadership.go).
 //   - request: an AppendEntries call of raft. It identifies the entry that precedes its own (PrevLogEntry), and carries the
 //     commit index. A heartbeat is a request with a term and nothing else.
 //   - [Config.Beat] is the heartbeat interval, and [Config.Heartbeat] is the heartbeat timeout.
@@ -60,9 +60,9 @@
 // (log_wal.go). An in-memory log lacks the last two layers. Snapshots pass through trackedSnapshots, and then diskSnapshots or
 // memorySnapshots.
 //
-// Group.checkProposable reports whether the replica accepts entries. It returns nil on a confirmed leader, errUnconfirmed on a
-// new leader, where entries wait, and otherwise the error to reject them with. Group.changeLock serializes membership changes and
-// leadership transfers. Close closes Group.closed first, Group.raftStopped when raft has shut down, and Group.done last.
+// Group.checkProposable reports whether the replica accepts entries. It returns nil on an established leader, errNotEstablished
+// on a new leader, where entries wait, and otherwise the error to reject them with. Group.changeLock serializes membership changes
+// and leadership transfers. Close closes Group.closed first, Group.raftStopped when raft has shut down, and Group.done last.
 //
 // Store.currentState returns the contents of store.json, and Store.update replaces them durably. The fields are set as follows:
 //

@@ -262,8 +262,8 @@ type Group struct {
 	storage       *storage
 	transport     *transport
 
-	confirmedTerm atomic.Uint64 // the last term in which this replica, as leader, applied its first batch: see confirmLeadership
-	leaderChecks  leaderChecks
+	establishedTerm atomic.Uint64 // the last term in which this replica, as leader, applied its first batch: see establishLeadership
+	leaderChecks    leaderChecks
 
 	changeLock chan struct{} // capacity 1: serializes membership changes and leadership transfers
 
@@ -522,7 +522,7 @@ func (g *Group) submit(entry []byte, read bool) (*Pending, error) {
 	if g.isClosed() {
 		return nil, ErrClosed
 	}
-	if err := g.checkProposable(); err != nil && !errors.Is(err, errUnconfirmed) {
+	if err := g.checkProposable(); err != nil && !errors.Is(err, errNotEstablished) {
 		return nil, err
 	}
 

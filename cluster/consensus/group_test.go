@@ -186,7 +186,7 @@ func (c *trio) kill(i int) {
 	c.groups[i] = nil
 }
 
-// leader waits for a replica that leads and is confirmed, not counting except.
+// leader waits for a replica that is an established leader, not counting except.
 func (c *trio) leader(except ...int) int {
 	c.t.Helper()
 	found := -1

@@ -9,8 +9,8 @@ import (
 )
 
 // This file tracks the current leader. Raft's state alone is not enough, because a new leader may not yet have applied what its
-// predecessors committed. So after each election that this replica wins, the goroutine watchLeadership starts confirmLeadership,
-// which commits an empty batch. Only then is the leader confirmed, and checkProposable lets entries through. publishLeadership
+// predecessors committed. So after each election that this replica wins, the goroutine watchLeadership starts establishLeadership,
+// which commits an empty batch. Only then is the leader established, and checkProposable lets entries through. publishLeadership
 // publishes each change to the callers of Leadership.
 
 // Leader returns the leader, as far as this replica knows.
@@ -31,7 +31,7 @@ func (g *Group) Leadership() (Leadership, <-chan struct{}) {
 	return g.state, g.changed
 }
 
-// AwaitLeader waits until a leader is known. If this replica is the leader, it waits until its leadership is confirmed.
+// AwaitLeader waits until a leader is known. If this replica is the leader, it waits until its leadership is established (see IsLeader).
 func (g *Group) AwaitLeader(ctx context.Context) (Leadership, error) {
 	for {
 		state, changed := g.Leadership()
@@ -72,7 +72,7 @@ func (g *Group) removedError() error {
 
 // checkProposable returns nil on a leader that has applied its first batch of the current term. Before that, its state may lack
 // entries that its predecessor committed. It compares terms instead of using a flag, because a replica that lost leadership and
-// regained it unnoticed must be confirmed again.
+// regained it unnoticed must establish it again.
 func (g *Group) checkProposable() error {
 	switch {
 	case g.storage.disk != nil && g.storage.disk.failure() != nil:
@@ -83,8 +83,8 @@ func (g *Group) checkProposable() error {
 		return g.removedError()
 	case g.raft.State() != raft.Leader:
 		return &NotLeader{Leader: g.leaderOtherThanSelf()}
-	case g.confirmedTerm.Load() != g.raft.CurrentTerm():
-		return errUnconfirmed
+	case g.establishedTerm.Load() != g.raft.CurrentTerm():
+		return errNotEstablished
 	}
 
 	return nil
@@ -126,7 +126,7 @@ func (g *Group) watchLeadership(leaderCh <-chan bool, observations <-chan raft.O
 		case isLeader := <-leaderCh:
 			if isLeader {
 				g.tasks.Add(1)
-				go g.confirmLeadership()
+				go g.establishLeadership()
 			}
 		case <-observations:
 		case <-g.closed:
@@ -139,16 +139,16 @@ func (g *Group) watchLeadership(leaderCh <-chan bool, observations <-chan raft.O
 	}
 }
 
-// confirmLeadership begins a leader's term with an empty batch. When it has been applied, so has
+// establishLeadership begins a leader's term with an empty batch. When it has been applied, so has
 // everything that was committed before.
-func (g *Group) confirmLeadership() {
+func (g *Group) establishLeadership() {
 	defer g.tasks.Done()
 
 	for g.raft.State() == raft.Leader && !g.isClosed() {
 		future := g.apply([]byte{batchVersion}, enqueueTimeout) // a batch without entries
 		if future.Error() == nil {
 			if out, ok := future.Response().(batchOutcome); ok {
-				g.recordConfirmedTerm(out.term)
+				g.recordEstablishedTerm(out.term)
 			}
 			break
 		}
@@ -165,12 +165,12 @@ func (g *Group) confirmLeadership() {
 	g.queue.wakeUp()
 }
 
-// recordConfirmedTerm records that the first batch of a term is applied. It keeps the greater term, because a replica that
+// recordEstablishedTerm records that the first batch of a term is applied. It keeps the greater term, because a replica that
 // replays a long log may apply the first batches of two terms together, and be notified of the older one last.
-func (g *Group) recordConfirmedTerm(term uint64) {
+func (g *Group) recordEstablishedTerm(term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.confirmedTerm.Store(max(term, g.confirmedTerm.Load()))
+	g.establishedTerm.Store(max(term, g.establishedTerm.Load()))
 }
 
 // publishLeadership publishes the current leader. It reads the state under the lock. Otherwise an older reading could overwrite a

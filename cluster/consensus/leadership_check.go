@@ -29,11 +29,11 @@ type checkRound struct {
 }
 
 // confirmIdle returns the applied position, if no entry is waiting or in flight and a majority confirms that this replica is the
-// leader. g.confirmedTerm is the last term in which this replica, as the leader, applied the term's first batch of entries. The
+// leader. g.establishedTerm is the last term in which this replica, as the leader, applied the term's first batch of entries. The
 // round must confirm the term that was read at the start. tuning.Values.QuestionTime bounds a round; 0 disables this path.
 func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
 	// The order of these reads matters: if this term's leader has nothing in flight now, it has applied all that was committed.
-	term := g.confirmedTerm.Load()
+	term := g.establishedTerm.Load()
 	if tuning.Get().QuestionTime == 0 || g.isClosed() || g.checkProposable() != nil || !g.queue.isEmpty() {
 		return 0, false
 	}
@@ -80,7 +80,7 @@ func (g *Group) runCheckRounds() {
 			return
 		}
 
-		if term := g.confirmedTerm.Load(); g.checkProposable() == nil && g.majorityConfirms(term) {
+		if term := g.establishedTerm.Load(); g.checkProposable() == nil && g.majorityConfirms(term) {
 			round.term = term
 		}
 

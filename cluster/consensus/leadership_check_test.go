@@ -42,7 +42,7 @@ func TestAHeartbeatOfAnEarlierTermConfirmsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
 		g := c.groups[c.leader()]
-		term := g.confirmedTerm.Load()
+		term := g.establishedTerm.Load()
 		require.True(t, g.majorityConfirms(term))
 
 		synctest.Wait() // until nobody owes an answer

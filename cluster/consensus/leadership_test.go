@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A goroutine begins to publish the leadership before the leader is confirmed, and goes on after that.
+// A goroutine begins to publish the leadership before the leader is established, and goes on after that.
 func TestAnOldLookDoesNotHideTheLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -17,10 +17,10 @@ func TestAnOldLookDoesNotHideTheLeader(t *testing.T) {
 		g := c.groups[0]
 		for range 20 {
 			g.mu.Lock()
-			term := g.confirmedTerm.Swap(0)
+			term := g.establishedTerm.Swap(0)
 			go g.publishLeadership()
 			runtime.Gosched()
-			g.confirmedTerm.Store(term)
+			g.establishedTerm.Store(term)
 			g.mu.Unlock()
 
 			synctest.Wait()

@@ -174,7 +174,7 @@ func (g *Group) changeMembers(ctx context.Context, baseVersion uint64, buildRequ
 		return ErrClosed
 	}
 
-	if err := g.awaitConfirmed(ctx); err != nil {
+	if err := g.awaitEstablished(ctx); err != nil {
 		return err
 	}
 
@@ -246,12 +246,12 @@ func (g *Group) classifyChange(err error, index, baseVersion uint64) error {
 	return &InDoubt{Cause: err}
 }
 
-// awaitConfirmed waits while this replica is an unconfirmed leader. It returns nil once the leader has applied everything that
+// awaitEstablished waits while this replica is a newly elected leader. It returns nil once the leader has applied everything that
 // was committed before its term, including its predecessors' configurations.
-func (g *Group) awaitConfirmed(ctx context.Context) error {
+func (g *Group) awaitEstablished(ctx context.Context) error {
 	for {
 		_, changed := g.Leadership()
-		if err := g.checkProposable(); !errors.Is(err, errUnconfirmed) {
+		if err := g.checkProposable(); !errors.Is(err, errNotEstablished) {
 			return err
 		}
 

@@ -99,7 +99,7 @@ type batch struct {
 // followers, a batch waits only if maxDistantBatches are in flight.
 type queue struct {
 	apply  func(data []byte, timeout time.Duration) raft.ApplyFuture
-	ready  func() error // returns nil to submit, errUnconfirmed to wait for a wake-up, or the error to fail waiting entries with
+	ready  func() error // returns nil to submit, errNotEstablished to wait for a wake-up, or the error to fail waiting entries with
 	leader func() Server
 
 	amend       func(entries [][]byte, first int) bool // Config.Amend: may rewrite entries just before they are appended
@@ -122,8 +122,8 @@ type queue struct {
 	batches, packedEntries uint64 // for Stats
 }
 
-// errUnconfirmed means that this replica is the leader, but is not confirmed yet: it has not applied the first batch of its term.
-var errUnconfirmed = errors.New("leader's first entry is not applied yet")
+// errNotEstablished means that this replica is the leader, but has not yet applied the first batch of its term.
+var errNotEstablished = errors.New("leader's first entry is not applied yet")
 
 func (q *queue) add(p *Pending) error {
 	q.mu.Lock()
@@ -199,12 +199,12 @@ func (q *queue) submitBatch() bool {
 	case len(q.waiting) == 0 || q.closed:
 		q.mu.Unlock()
 		return false
-	case err != nil && !errors.Is(err, errUnconfirmed):
+	case err != nil && !errors.Is(err, errNotEstablished):
 		q.failWaiting(err)
 		q.mu.Unlock()
 		return false
-	// The leader is not confirmed yet, is transferring leadership, or has too many batches in flight. run is woken when each of
-	// these conditions ends.
+	// The leader has not applied the first batch of its term, is transferring leadership, or has too many batches in flight. run
+	// is woken when each of these conditions ends.
 	case err != nil, q.paused, !q.hasCapacity():
 		q.mu.Unlock()
 		return false

@@ -96,7 +96,7 @@ var errUnanswered = errors.New("the context ended before the entry was applied")
 func (g *Group) Queue(entries []*Pending) {
 	err := g.checkProposable()
 	// The entries wait in the queue until the new leader has applied the first batch of its term.
-	if errors.Is(err, errUnconfirmed) {
+	if errors.Is(err, errNotEstablished) {
 		err = nil
 	}
 

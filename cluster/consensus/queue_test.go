@@ -153,7 +153,7 @@ func TestBatchesAreBounded(t *testing.T) {
 	t.Parallel()
 
 	q := newTestQueue(t)
-	q.set(errUnconfirmed)
+	q.set(errNotEstablished)
 	big := string(make([]byte, maxBatchBytes/3))
 	for range 7 {
 		q.put(t, big)
@@ -177,7 +177,7 @@ func TestBatchesAreBounded(t *testing.T) {
 func TestNothingIsSubmittedBeforeLeadershipIsConfirmed(t *testing.T) {
 	t.Parallel()
 	q := newTestQueue(t)
-	q.set(errUnconfirmed)
+	q.set(errNotEstablished)
 	p := q.put(t, "x")
 	for range 100 {
 		require.False(t, q.submitBatch())
@@ -188,7 +188,7 @@ func TestNothingIsSubmittedBeforeLeadershipIsConfirmed(t *testing.T) {
 	_, err := p.Wait(within(t, patienceOfTests))
 	require.ErrorIs(t, err, ErrNotLeader)
 
-	q.set(errUnconfirmed)
+	q.set(errNotEstablished)
 	p = q.put(t, "y")
 	q.set(nil)
 	q.waitTaken(t)
@@ -248,7 +248,7 @@ func TestOneBatchOneOutcome(t *testing.T) {
 	t.Parallel()
 
 	q := newTestQueue(t)
-	q.set(errUnconfirmed)
+	q.set(errNotEstablished)
 	a, b := q.put(t, "a"), q.put(t, "b")
 	q.set(nil)
 	q.waitTaken(t)
@@ -327,7 +327,7 @@ func TestProposalsInOneBatchKeepTheirResults(t *testing.T) {
 	t.Parallel()
 
 	q := newTestQueue(t)
-	q.set(errUnconfirmed)
+	q.set(errNotEstablished)
 	var all []*Pending
 	for k := range 20 {
 		p := &Pending{entry: fmt.Appendf(nil, "%d", k), read: k%3 == 0, queue: q.queue, done: make(chan struct{})}

@@ -133,7 +133,7 @@ func TestOnlyTheSettingAndDistanceTogetherChangeALeader(t *testing.T) {
 
 				connectToAll(t, g)
 				slow.Store(true)
-				require.Equal(t, c.confirms, g.majorityConfirms(g.confirmedTerm.Load()))
+				require.Equal(t, c.confirms, g.majorityConfirms(g.establishedTerm.Load()))
 			})
 		})
 	}
@@ -145,7 +145,7 @@ func connectToAll(t *testing.T, g *Group) {
 	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
 		for i := 0; i < maxDistantHeartbeats && string(s.ID) != g.cfg.Self.ID; i++ {
 			beats.Go(func() {
-				_, err := g.sendHeartbeat(s.ID, s.Address, g.confirmedTerm.Load())
+				_, err := g.sendHeartbeat(s.ID, s.Address, g.establishedTerm.Load())
 				assert.NoError(t, err)
 			})
 		}

@@ -179,7 +179,7 @@ func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Rece
 
 	v.complete = v.complete || completed
 	if completed || v.requested && len(newReceipts) > 0 {
-		b.vars.storeHeader(v)
+		b.vars.storeMetadata(v)
 	}
 
 	if v.complete {

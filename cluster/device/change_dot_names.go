@@ -10,7 +10,7 @@ import (
 
 // An operation names the dots that it has observed: a removal, for example, names the additions that it removes. The name of a
 // dot, which is its actor and its counter, can change. The ledger replaces the dots of an opening with dots of its own, and a
-// change that is redone after a refusal, or is moved to a newer opening (renewed, see push_renewal.go), gets new dots. This file
+// change that is redone after a refusal, or is reissued under a newer opening (push_reissue.go), gets new dots. This file
 // maps old names to new ones, and rewrites operations with such a map. A crdt.Run is a range of dots of one actor.
 //
 // See doc.go for the terms that this file uses.
@@ -86,7 +86,7 @@ func (v *variable) renamed(op []byte, rename crdt.Renaming) ([]byte, error) {
 	return op, nil
 }
 
-// withAlternateNames returns an operation that also observes its dots under other names. A renewed change refers to the dots of
+// withAlternateNames returns an operation that also observes its dots under other names. A reissued change refers to the dots of
 // answered changes by their ledger names, but those dots are shown under their old names until the base contains them.
 func (v *variable) withAlternateNames(op []byte, others dotMap) []byte {
 	both, err := v.renamed(op, func(observed crdt.Run, each func(crdt.Run)) {

@@ -70,8 +70,8 @@ func (c *clock) now() int64 {
 	return reading + c.meta.offset
 }
 
-// tooOld reports whether data that a silo last confirmed at the given time is too old to be shown.
-func (c *clock) tooOld(confirmed int64) bool { return c.now()-confirmed > int64(c.config.Keep) }
+// tooOld reports whether data is too old to be shown, given when a silo last authorized the device to read it.
+func (c *clock) tooOld(authorizedAt int64) bool { return c.now()-authorizedAt > int64(c.config.Keep) }
 
 // read returns the device's uncorrected time, and detects whether the clock has jumped.
 func (c *clock) read() int64 {

@@ -27,8 +27,8 @@
 //   - A range is the set of variables whose keys have a prefix that the device holds.
 //   - A copy of a variable is its base on one device. A copy of a store is a duplicate of the whole database, such as a restored
 //     backup of the device.
-//   - The header of a variable is its record in the store, apart from the deltas of its base. It holds the variable's flags and
-//     receipts.
+//   - A variable's metadata record (Header in exported names and in the schema) holds its flags and receipts. The deltas of its
+//     base are stored separately.
 //   - A blind operation, such as an addition to a set, does not depend on the variable's state.
 //   - A refusal is a change that the silos will not apply. A denial is a silo's decision that the device may not read a variable.
 //   - A hook is a function of the application that a silo calls to allow or deny an access, in addition to the rules.
@@ -45,8 +45,8 @@
 //     ledger dots it has assigned to their dots.
 //   - A no-op change ([Void]) is a placeholder that keeps the numbers of its sequence consecutive.
 //   - A tombstone ([commit.Tombstone]) is what the ledger keeps of a device whose openings it has forgotten after a long absence.
-//     A probe is a push that asks for it. To renew a change is to move it to a newer opening, which the ledger still accepts
-//     (push_renewal.go).
+//     A probe is a push that asks for it. Changes that the ledger never processed are then reissued under a newer opening, which
+//     it still accepts (push_reissue.go).
 //   - An acknowledged change is one that the ledger has processed, and that the store keeps in case the cluster loses it
 //     (restore_acknowledged.go).
 //
@@ -54,7 +54,6 @@
 //   - The hello is the device's first message in a session, and the [Welcome] is the silo's answer.
 //   - A fetch ([Fetch]) asks for the data that some bases lack, and subscribes to their later deltas. A digest summarizes a base,
 //     so that the receiver can tell what the base lacks.
-//   - A silo confirms a base when it allows the device to read the variable. The base is shown for [Config.Keep] after that.
 //   - A change is in doubt if it has no answer, and the ledger may have applied it without this device's knowledge
 //     (entry.maybeApplied), because it was sent, was loaded from the store, or came from a peer.
 //   - A delta from the silo is staged until the device knows which changes of the log it contains. Then the delta is merged into
@@ -87,7 +86,7 @@
 //     the older part of the deltas (bases.tryMergeEarly). fetchEnded means that a fetch has ended, and that the staged deltas
 //     have not been merged since.
 //  4. complete: the whole base has arrived, so v can be read. receipts are the receipts of the base, and confirmed is when a silo
-//     last allowed the device to read v.
+//     last authorized the device to read v. The base is shown for [Config.Keep] after that.
 //
 // waitReason is why the silo has postponed v, and denied is why it has denied v. accessDenied stays set from a denial until a
 // silo allows v again. lattice is nil if this build lacks the kind. shown caches what the application sees, and invalidate drops
@@ -143,7 +142,7 @@
 //	changeLogs     drafts, positions, ordinals, and the totals of pending changes (change_log.go)
 //	refusals       refused changes (change_refused.go)
 //	acknowledged   changes that are kept after their answer (restore_acknowledged.go)
-//	expiryState    renames changes whose opening the ledger has forgotten (push_renewal.go)
+//	expiryState    renames changes whose opening the ledger has forgotten (push_reissue.go)
 //	fetcher        queued and in-flight fetches (fetch.go)
 //	ranges         the held prefixes (hold_prefix.go)
 //	cuts           the silo's cut, and whether the bases can follow it (base_cut.go)
@@ -169,7 +168,7 @@
 //     receipts of those changes have arrived, or until an answer shows that the ledger lacks the changes (bases.tryMergeEarly).
 //   - The deltas that a fetch has staged are stored, so after a restart the device fetches only the rest (fetch_chunks.go).
 //   - An answer is stored as soon as it arrives, so the device does not push that change again after a restart.
-//   - A change is renamed only if the ledger has not applied it under its first name, and never will (push_renewal.go).
+//   - A change is renamed only if the ledger has not applied it under its first name, and never will (push_reissue.go).
 //   - A pending change blocks only later changes of its own variable, unless a group follows it (push_queue.go, group_order.go).
 //   - The changes of a group are stored, shown, sent and rolled back together (group.go). The ledger processes nothing of a group
 //     that arrives incomplete. All changes of a device have a single order, in which a group is a barrier. That gives causal

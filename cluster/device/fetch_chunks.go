@@ -32,7 +32,7 @@ func (t *variableTable) storeChunk(v *variable, chunk []byte) {
 	t.out.store(chunkKey(v.id, s.next), chunk)
 	s.next++
 	if first {
-		t.storeHeader(v)
+		t.storeMetadata(v)
 	}
 }
 

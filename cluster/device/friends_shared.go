@@ -161,7 +161,7 @@ func (ss *sharedSet) outcome(c *commit.Change) (processed, refused bool) {
 
 func (ss *sharedSet) logNeedsFriend(v *variable) bool { return ss.get(v.id).logNeedsFriend }
 
-func statementKey(id wire.ID) string { return statementPrefix + headerKey(id)[1:] }
+func statementKey(id wire.ID) string { return statementPrefix + metadataKey(id)[1:] }
 
 func (ss *sharedSet) loadStatement(value []byte) error {
 	stated, err := friend.DecodeStated(value)

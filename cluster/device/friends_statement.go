@@ -388,11 +388,11 @@ func (st *statements) apply(v *variable, from PeerID, stated friend.Stated, s *f
 
 	st.shared.storeStatement(c)
 	st.links.offerStatement(v.id)
-	if confirmed := min(s.At, st.clock.now()); confirmed > v.confirmed {
+	if authorizedAt := min(s.At, st.clock.now()); authorizedAt > v.confirmed {
 		if st.visibleState.unreadable(v) != nil {
 			st.out.changed(v)
 		}
-		st.vars.confirm(v, confirmed)
+		st.vars.markAuthorized(v, authorizedAt)
 	}
 
 	// The log knows its changes by opening, so look up the statement's receipts by alias, and pass them on by opening.

@@ -60,9 +60,9 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Header", func(v *variable) []byte {
 		v.receipts = receipts
 		v.answered = receipts[:1]
-		m.vars.storeHeader(v)
+		m.vars.storeMetadata(v)
 		return last()
-	}, (*variable).loadHeader)
+	}, (*variable).loadMetadata)
 
 	decodetest.Golden(t, "StoredChange", func(e *entry, owner string) []byte {
 		group := e.Group

@@ -55,7 +55,7 @@ func (h *holds) request(id wire.ID, holdReason reason) error {
 	switch {
 	case v.requested && holdReason == byHold && v.reason != byHold:
 		v.reason = byHold
-		h.vars.storeHeader(v)
+		h.vars.storeMetadata(v)
 		return nil
 	case v.requested:
 		return nil
@@ -73,7 +73,7 @@ func (h *holds) request(id wire.ID, holdReason reason) error {
 	v.denied = ""
 	v.decodeErr = nil
 	v.newKey = h.ranges.includes(id)
-	h.vars.storeHeader(v)
+	h.vars.storeMetadata(v)
 	h.fetcher.refresh(id)
 
 	if holdReason == byRead { // a reader is waiting, so fetch it before the variables whose bases only need a refresh
@@ -111,7 +111,7 @@ func (m *Machine) Release(id wire.ID) { m.holds.release(id) }
 func (h *holds) release(id wire.ID) {
 	if v := h.vars.byID[id]; v != nil && h.pinned(v) {
 		v.reason = byRead
-		h.vars.storeHeader(v)
+		h.vars.storeMetadata(v)
 	} else if v != nil {
 		v.reason = unknownReason
 		h.vars.deleteUndecoded(v)
@@ -133,7 +133,7 @@ func (h *holds) drop(v *variable, denied string) {
 		v.requested = false
 		v.stale = false
 		v.fetch = 0
-		h.out.store(headerKey(v.id), nil)
+		h.out.store(metadataKey(v.id), nil)
 
 		if h.silo.online() {
 			h.out.send(Silo, Message{Release: []wire.ID{v.id}})

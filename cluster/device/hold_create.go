@@ -43,16 +43,16 @@ func (m *Machine) Unlisted(id wire.ID) bool {
 	return p != nil && (!m.silo.online() || p.created)
 }
 
-// beginEmpty makes the empty state the base of a variable, and treats it as confirmed at the given time.
-func (h *holds) beginEmpty(v *variable, confirmed int64) {
+// beginEmpty makes the empty state the base of a variable, as if a silo had authorized reading it at authorizedAt.
+func (h *holds) beginEmpty(v *variable, authorizedAt int64) {
 	if v.complete || v.accessDenied || v.baseState().Hash() != 0 {
 		return
 	}
 
 	v.complete = true
 	v.created = true
-	v.confirmed = confirmed
-	h.vars.storeHeader(v)
+	v.confirmed = authorizedAt
+	h.vars.storeMetadata(v)
 	v.invalidate()
 	h.out.changed(v)
 	h.peers.serveAll(v)

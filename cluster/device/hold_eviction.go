@@ -22,12 +22,12 @@ const (
 const (
 	// maxEvictions is the maximum number of variables that are evicted at a time.
 	maxEvictions = MaxHeld / 64
-	// useStoreInterval limits how often a variable's header record is written to the store: the use of a variable is stored only
-	// if holds.uses has grown by this much since its last stored use.
+	// useStoreInterval limits how often a variable's metadata record is written to the store: the use of a variable is stored
+	// only if holds.uses has grown by this much since its last stored use.
 	useStoreInterval = MaxHeld / 4
 )
 
-// noteLoaded advances the use counter to the value in a variable's loaded header.
+// noteLoaded advances the use counter to the value in a variable's loaded metadata record.
 func (h *holds) noteLoaded(v *variable) { h.uses = max(h.uses, v.used) }
 
 // start advances the use counter, so that the first use of each variable is stored.
@@ -49,7 +49,7 @@ func (h *holds) use(id wire.ID) bool {
 		return false
 	}
 
-	h.vars.storeHeader(v)
+	h.vars.storeMetadata(v)
 	return true
 }
 

@@ -57,7 +57,7 @@ func TestWhatWasOnlyReadIsReleasedLeastUsedFirst(t *testing.T) {
 	}
 
 	write(disk, m.Take().Records)
-	require.NotContains(t, disk, headerKey(numberedID(4)))
+	require.NotContains(t, disk, metadataKey(numberedID(4)))
 }
 
 // Earlier releases have not stored whether a variable was held or read.
@@ -66,7 +66,7 @@ func TestCopiesOfAnEarlierReleaseGoOnlyIfAReadWouldFail(t *testing.T) {
 
 	disk := map[string][]byte{}
 	for key := range MaxHeld {
-		disk[headerKey(numberedID(key))] = []byte{}
+		disk[metadataKey(numberedID(key))] = []byte{}
 	}
 
 	m := opened(disk)

@@ -11,7 +11,7 @@ import (
 
 // The application holds a range with HoldPrefix. The device subscribes to its keys with a Follow message. The silo answers with
 // Listed messages: first the keys that exist, then new ones as they appear. handleListed holds each key. Once the list has ended,
-// the prefix is confirmed, and a key that was not listed is known to be empty (Machine.Presume).
+// prefix.confirmed records the time, and a key that was not listed is known to be empty (Machine.Presume).
 //
 // See doc.go for the terms that this file uses.
 
@@ -154,7 +154,7 @@ func (rs *ranges) find(id wire.ID) *prefix {
 	return nil
 }
 
-// covering returns the most recently confirmed prefix that covers a variable, or nil if there is none.
+// covering returns the prefix that covers a variable, or nil if there is none. Of several, it picks the most recently listed in full.
 func (rs *ranges) covering(id wire.ID) (best *prefix) {
 	for _, p := range rs.all {
 		if Under(id, p.id) && (best == nil || p.confirmed > best.confirmed) {
@@ -218,7 +218,7 @@ func (rs *ranges) release(id wire.ID) bool {
 	return true
 }
 
-func prefixKey(id wire.ID) string { return string(rangePrefix) + headerKey(id)[1:] }
+func prefixKey(id wire.ID) string { return string(rangePrefix) + metadataKey(id)[1:] }
 
 func (rs *ranges) store(p *prefix) {
 	rs.out.store(prefixKey(p.id), putPrefix(nil, p))
@@ -231,7 +231,7 @@ func (rs *ranges) load(value []byte) error {
 	return consumePrefix(value, p)
 }
 
-// resetAll resets all prefixes to unconfirmed, because the device may lack some of their keys.
+// resetAll marks the key lists of all prefixes as incomplete, because the device may lack some of their keys.
 func (rs *ranges) resetAll() {
 	for _, p := range rs.all {
 		*p = prefix{id: p.id}

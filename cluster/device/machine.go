@@ -28,7 +28,7 @@ type Config struct {
 	Random func() uint64
 	// InUse reports whether a variable which was only read must not be released now. It must not call the machine.
 	InUse func(wire.ID) bool
-	// Keep is how long a base is still shown after a silo last confirmed it.
+	// Keep is how long a base is still shown after a silo last authorized the device to read it.
 	Keep time.Duration
 	// MaxPending limits the bytes of the pending changes.
 	MaxPending int
@@ -53,7 +53,7 @@ type faults struct {
 
 	lateDeltas        mutations.Switch // a base absorbs deltas that arrived during a push, although later changes have no answer
 	forgetsAnswers    mutations.Switch // answers are not stored while their changes stay in the log
-	noTombstoneCounts mutations.Switch // the change counts in a commit.Tombstone are ignored (push_renewal.go)
+	noTombstoneCounts mutations.Switch // the change counts in a commit.Tombstone are ignored (push_reissue.go)
 	noMarks           mutations.Switch // the cluster states that the device has seen (Mark) are not kept
 	sameDots          mutations.Switch // dots are assumed to mean the same after the cluster has been rolled back
 	earlyTimestamps   mutations.Switch // a write that only a peer's clock has confirmed is pushed before its timestamp
@@ -135,7 +135,7 @@ func New(c Config) *Machine {
 	m.logs = changeLogs{env: &m.env, groups: &m.groups, queue: &m.queue}
 	m.refused = refusals{env: &m.env, all: map[uint64]*refusal{}, redone: map[wire.ID]dotMap{}}
 	m.acked = acknowledged{env: &m.env, logs: &m.logs}
-	m.expiryState = expiryState{env: &m.env, openings: &m.openings, logs: &m.logs, renewalCutoffs: map[uint64]int64{}}
+	m.expiryState = expiryState{env: &m.env, openings: &m.openings, logs: &m.logs, reissueCutoffs: map[uint64]int64{}}
 	m.fetcher = fetcher{env: &m.env, running: map[uint64][]*variable{}}
 	m.ranges = ranges{env: &m.env, fetcher: &m.fetcher}
 	m.cuts = cuts{env: &m.env, logs: &m.logs, ranges: &m.ranges}
@@ -200,7 +200,7 @@ func (m *Machine) Start() {
 	m.openings.reopen(m.meta.device == 0)
 
 	for _, v := range m.vars.sorted() {
-		if !v.chunksValid { // an earlier release has rewritten the header since the chunks were stored, perhaps for another cluster
+		if !v.chunksValid { // an earlier release has rewritten the metadata record since the chunks were stored, perhaps for another cluster
 			m.vars.dropChunks(v)
 		}
 		v.audit.differs = v.audit.differs && !v.chunks.none()

@@ -77,7 +77,7 @@ func TestAFirstOpeningWithAClockFarBehind(t *testing.T) {
 	add(w.devices[0])
 	w.runUntilIdle()
 	w.age()
-	old := add(w.devices[1]) // its opening is renewed
+	old := add(w.devices[1]) // it is reissued under a newer opening
 	w.runUntilIdle()
 	d := &simDevice{disk: map[string][]byte{}, skew: int64(time.Hour) - w.now, blind: true}
 	w.add(d)

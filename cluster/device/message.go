@@ -29,7 +29,7 @@ type Message struct {
 	Release []wire.ID      `pb:"3,write=.appendList,read=c.inMessage,type=Item"` // also sent to peers
 	AskTime bool           `pb:"17"`
 	// AskTombstone asks for the tombstone of HandIn.Device, which is what the ledger keeps of a device whose openings it has
-	// forgotten; see push_renewal.go.
+	// forgotten; see push_reissue.go.
 	AskTombstone bool `pb:"19"`
 
 	// From a silo. Handed is the answer to a push. A delta without bytes is one that the device may not see.
@@ -171,7 +171,7 @@ type Share struct {
 	Deltas   [][]byte `pb:"2,omitempty"` // deltas of the base
 	More     bool     `pb:"3"`           // the next Share of the variable continues this one
 	// Answers is the number of the Fetch that this Share completes, or 0 for a later update. Confirmed is when a silo last
-	// confirmed the base.
+	// authorized the sender to read the base.
 	Answers   uint64          `pb:"4"`
 	Confirmed int64           `pb:"5,zigzag"`
 	Receipts  []Receipt       `pb:"6"`

@@ -303,7 +303,7 @@ func (pi *peerInput) readInbox(v *variable) {
 // absorbShared applies the base and the receipts of a Share from a peer.
 func (pi *peerInput) absorbShared(v *variable, s peerShare) {
 	if s.hasBase && s.Confirmed > v.confirmed {
-		pi.vars.confirm(v, s.Confirmed)
+		pi.vars.markAuthorized(v, s.Confirmed)
 		pi.out.changed(v)
 	}
 

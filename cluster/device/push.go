@@ -16,7 +16,7 @@ import (
 //
 // The ledger answers once per sequence (commit.Answered). Before is the sequence's count before this push, and Receipt.Count is
 // its count afterwards. The answer contains only the deltas of the changes in between. Stop is the reason why the changes after
-// Count were not applied: CauseLater postpones them, and any other cause refuses them, unless push_renewal.go can renew them.
+// Count were not applied: CauseLater postpones them, and any other cause refuses them, unless they can be reissued (push_reissue.go).
 //
 // See doc.go for the terms that this file uses.
 
@@ -40,7 +40,7 @@ type pusher struct {
 	sentAt   int      // the tick at which the push was sent, or failed
 	failed   bool     // the next push waits for the next tick
 	device   uint64   // the device id under which the push was sent
-	probing  bool     // the push is a probe, which asks what the ledger keeps of a forgotten device; see push_renewal.go
+	probing  bool     // the push is a probe, which asks what the ledger keeps of a forgotten device; see push_reissue.go
 
 	limiter    pushLimiter
 	window     window
@@ -113,14 +113,14 @@ func (pu *pusher) send() {
 		pu.openings.noteNothingPending()
 	}
 
-	// After a failure, wait for the next tick. Before old changes are moved to a newer opening (expiryState.renew), wait until no
+	// After a failure, wait for the next tick. Before old changes are moved to a newer opening (expiryState.reissue), wait until no
 	// draft is left.
-	if !pu.silo.online() || pu.inFlight != nil || pu.failed && pu.sentAt == pu.clock.ticks || pu.expiryState.renewing && len(pu.logs.drafts) > 0 {
+	if !pu.silo.online() || pu.inFlight != nil || pu.failed && pu.sentAt == pu.clock.ticks || pu.expiryState.mustReissue && len(pu.logs.drafts) > 0 {
 		return
 	}
 
-	if pu.expiryState.renewing {
-		pu.expiryState.renew()
+	if pu.expiryState.mustReissue {
+		pu.expiryState.reissue()
 	}
 
 	pu.chooseChanges()
@@ -315,7 +315,7 @@ func (pu *pusher) stall(reason string) {
 
 // handleAnswer handles the answer to the push in flight. It records the outcome of each change, stages the deltas, and merges
 // them into the bases. Finally it stores the answers for the changes that are still in their logs. If the push was a probe, t is
-// what the ledger keeps of the forgotten device (push_renewal.go).
+// what the ledger keeps of the forgotten device (push_reissue.go).
 func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 	answers := map[commit.Sequence]*commit.Answered{}
 	for i, a := range h.Sequences {
@@ -355,7 +355,7 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 			pu.postpone(v, a.Reason)
 		case e.isReceiptQuery:
 			v.recordReceiptQuery(e, a)
-		case a.Stop == commit.CauseForgotten && pu.expiryState.mayRenew(e): // it stays unanswered, and is sent again as a probe
+		case a.Stop == commit.CauseForgotten && pu.expiryState.mayReissue(e): // it stays unanswered, and is sent again as a probe
 		default:
 			pu.recordAnswer(v, e, a)
 			processed[v] = processed[v] || e.own && a.Before < e.Number && e.Number <= a.Receipt.Count
@@ -391,7 +391,7 @@ func (pu *pusher) handleAnswer(h *commit.Handed, t *commit.Tombstone) {
 			pu.bases.tryMergeEarly(v)
 		}
 		if v.requested && len(v.answered) > 0 {
-			pu.vars.storeHeader(v)
+			pu.vars.storeMetadata(v)
 		}
 	}
 
@@ -412,7 +412,7 @@ func (pu *pusher) recordAnswer(v *variable, e *entry, a *commit.Answered) {
 	// because nobody knows at which change a clone's sequence began to differ.
 	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
 		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason
-		if a.Stop != commit.CauseForgotten || e.Opening.Name == pu.openings.current.Name { // the rest of an old opening's sequence may still be renewed
+		if a.Stop != commit.CauseForgotten || e.Opening.Name == pu.openings.current.Name { // the rest of an old opening's sequence may still be reissued
 			pu.openings.endSequence(e)
 		}
 		if a.Stop == commit.CauseDenied || a.Stop == commit.CauseInvalid {

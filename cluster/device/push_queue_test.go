@@ -461,7 +461,7 @@ func TestAFetchGoesOnInTheNextRun(t *testing.T) {
 			require.Less(t, runs, 120)
 			w.sync(d)
 			if earlierRelease && runs == 3 {
-				d.disk[headerKey(w.id)] = wire.AppendInt(wire.AppendBool(nil, 1, true), 2, w.now)
+				d.disk[metadataKey(w.id)] = wire.AppendInt(wire.AppendBool(nil, 1, true), 2, w.now)
 			}
 
 			w.restart(d)

@@ -22,9 +22,9 @@ type Leftover struct {
 	// Since is when the store started over, in nanoseconds since 1970.
 	Since int64
 
-	number    uint64
-	principal string // the store's principal at that time
-	confirmed int64  // when a silo last confirmed its base; equal to Since if it has no base
+	number       uint64
+	principal    string // the store's principal at that time
+	authorizedAt int64  // when a silo last authorized the device to read its base; equal to Since if it has no base
 	// value is an encoded Share with the base and the changes that the base lacks. Its field More means that the silos may lack
 	// some of these changes even if they have every state that the marks stand for. value is nil once the leftover is discarded.
 	value []byte
@@ -84,7 +84,7 @@ func (ls *leftoverList) load(key string, value []byte) error {
 	}
 
 	ls.lastLeftover = binary.BigEndian.Uint64([]byte(key[1:]))
-	l := &Leftover{Variable: s.Variable, number: ls.lastLeftover, confirmed: s.Confirmed, value: value}
+	l := &Leftover{Variable: s.Variable, number: ls.lastLeftover, authorizedAt: s.Confirmed, value: value}
 	ls.leftovers = append(ls.leftovers, l)
 
 	return consumeLeftoverEnd(value, l)
@@ -107,7 +107,7 @@ func (m *Machine) Leftovers() (leftovers []*Leftover) {
 }
 
 // Shows reports whether a leftover is neither discarded nor older than Config.Keep.
-func (m *Machine) Shows(l *Leftover) bool { return l.value != nil && !m.clock.tooOld(l.confirmed) }
+func (m *Machine) Shows(l *Leftover) bool { return l.value != nil && !m.clock.tooOld(l.authorizedAt) }
 
 // Show returns the state of a leftover, or nil if this build cannot read it.
 func (m *Machine) Show(l *Leftover) wire.Object { return m.leftovers.state(l) }

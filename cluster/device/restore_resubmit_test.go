@@ -382,11 +382,11 @@ func TestAFullDiskIsNotGivenTheBaseOfAFetchThatEnds(t *testing.T) {
 
 	id := wire.NewID("kind", "key")
 	chunk := Record{Key: chunkKey(id, 1)}
-	header := Record{headerKey(id), []byte("complete")}
+	metadata := Record{metadataKey(id), []byte("complete")}
 	base := Record{deltaKey(id, 1), []byte("large")}
-	batch, rest, incomplete := MakeRoom([]Record{chunk, header, base})
-	require.ElementsMatch(t, []Record{chunk, {header.Key, []byte{}}, {Key: base.Key}}, batch)
-	require.Equal(t, []Record{header, base}, rest)
+	batch, rest, incomplete := MakeRoom([]Record{chunk, metadata, base})
+	require.ElementsMatch(t, []Record{chunk, {metadata.Key, []byte{}}, {Key: base.Key}}, batch)
+	require.Equal(t, []Record{metadata, base}, rest)
 	require.Equal(t, []wire.ID{id}, incomplete)
 }
 

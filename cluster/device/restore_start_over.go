@@ -78,7 +78,7 @@ func (m *Machine) startOver(resubmit bool) {
 		m.bases.drop(v)
 
 		if v.requested {
-			m.vars.storeHeader(v)
+			m.vars.storeMetadata(v)
 		}
 
 		m.vars.forgetIfUnused(v)

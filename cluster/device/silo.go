@@ -79,7 +79,7 @@ func (m *Machine) Disconnect() {
 	}
 
 	m.silo.noteAlive()
-	m.confirm()
+	m.markSubscribedAuthorized()
 	m.clock.endSession(m.silo.aliveAt)
 	m.silo.end()
 	m.resetSession()
@@ -168,7 +168,7 @@ func (m *Machine) fromSilo(message Message) {
 	}
 
 	if message.Confirmed {
-		m.confirm()
+		m.markSubscribedAuthorized()
 	}
 	if message.Listed != nil {
 		m.ranges.handleListed(message.Listed, true, m.holds.holdForRead)
@@ -200,7 +200,7 @@ func (m *Machine) handleFetched(f *Fetched) {
 			continue
 		}
 
-		// A base that no silo had confirmed for Config.Keep can be read again after this fetch, even if it has not changed.
+		// A base whose last authorization is older than Config.Keep can be read again after this fetch, even if it has not changed.
 		wasUnreadable := v.complete && m.visibleState.unreadable(v) != nil
 		v.fetch = 0
 		m.out.wake()
@@ -219,7 +219,7 @@ func (m *Machine) handleFetched(f *Fetched) {
 			v.created = false
 			v.denied = ""
 			m.vars.setWaitReason(v, "")
-			m.vars.confirm(v, m.clock.now())
+			m.vars.markAuthorized(v, m.clock.now())
 
 			if wasUnreadable {
 				m.out.changed(v)
@@ -235,11 +235,11 @@ func (m *Machine) handleFetched(f *Fetched) {
 	}
 }
 
-// confirm records that the silo lets the device read all variables whose deltas it sends (session.isSubscribed).
-func (m *Machine) confirm() {
+// markSubscribedAuthorized records that the silo lets the device read all variables whose deltas it sends (session.isSubscribed).
+func (m *Machine) markSubscribedAuthorized() {
 	for _, v := range m.vars.sorted() {
 		if m.silo.isSubscribed(v) {
-			m.vars.confirm(v, m.silo.aliveAt)
+			m.vars.markAuthorized(v, m.silo.aliveAt)
 		}
 	}
 }

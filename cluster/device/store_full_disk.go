@@ -26,7 +26,7 @@ var essentialPrefixes = []byte{resubmissionPrefix, changePrefix, redonePrefix, l
 func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	freesSpace := false
 
-	// released contains the variables whose header (the record with their flags and receipts) is deleted. deferred contains those
+	// released contains the variables whose metadata record (flags and receipts) is deleted. deferred contains those
 	// with a record of their base, which will not be written now.
 	released, deferred := map[wire.ID]bool{}, map[wire.ID]bool{}
 	for _, r := range records {
@@ -57,7 +57,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 
 			if !marked[id] {
 				marked[id], incomplete = true, append(incomplete, id)
-				batch = append(batch, Record{headerKey(id), []byte{}}) // an empty header means requested, but not complete
+				batch = append(batch, Record{metadataKey(id), []byte{}}) // empty metadata means requested, but not complete
 			}
 		case ofVariable || slices.Contains(essentialPrefixes, r.Key[0]):
 			batch = append(batch, r)
@@ -74,17 +74,17 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	return batch, rest, incomplete
 }
 
-// StoreHeaders writes the real headers of the variables that MakeRoom has marked as incomplete, so that they are stored with the
-// remaining records of MakeRoom.
+// StoreHeaders writes the real metadata records of the variables that MakeRoom has marked as incomplete, so that they are stored
+// with the remaining records of MakeRoom.
 func (m *Machine) StoreHeaders(ids []wire.ID) {
 	for _, id := range ids {
 		if m.vars.requested(id) {
-			m.vars.storeHeader(m.vars.byID[id])
+			m.vars.storeMetadata(m.vars.byID[id])
 		}
 	}
 }
 
-// VariableOf returns the variable whose header or delta is stored under key. The chunks of a fetch count as deltas too.
+// VariableOf returns the variable whose metadata record or delta is stored under key. The chunks of a fetch count as deltas too.
 func VariableOf(key string) (id wire.ID, delta, ok bool) {
 	if key == "" || key[0] != variablePrefix && key[0] != chunkPrefix {
 		return id, false, false

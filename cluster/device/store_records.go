@@ -31,7 +31,7 @@ import (
 //	p name         a held prefix: Prefix
 //	r position     a refused change: StoredChange
 //	s name number  a chunk of a fetch that the base of the variable lacks
-//	v name         a variable that the device is to hold: Header
+//	v name         the metadata record of a variable that the device is to hold: Header
 //	v name number  a delta of its base
 //
 // A name consists of the kind and the key, each preceded by its length as a varint. The messages are in format_gen.proto.
@@ -122,8 +122,8 @@ func checkFormat(_ *meta, f wire.Field) error {
 type storedBase struct {
 	first, next            uint64 // the records have the numbers from first to next-1
 	stateBytes, deltaBytes int    // the size of the first record, and the total size of the others
-	confirmed              int64  // variable.confirmed in the stored header
-	used                   uint64 // variable.used in the stored header
+	confirmed              int64  // variable.confirmed in the stored metadata record
+	used                   uint64 // variable.used in the stored metadata record
 }
 
 // A base is compacted into one record when its deltas exceed the size of its whole state by compactionSlack. Each delta is
@@ -161,23 +161,23 @@ func (e *entry) encode(owner string) []byte {
 	})
 }
 
-func headerKey(id wire.ID) string {
+func metadataKey(id wire.ID) string {
 	return string(protowire.AppendString(protowire.AppendString([]byte{variablePrefix}, id.Kind()), id.Key()))
 }
 
 func deltaKey(id wire.ID, number uint64) string {
-	return string(binary.BigEndian.AppendUint64([]byte(headerKey(id)), number))
+	return string(binary.BigEndian.AppendUint64([]byte(metadataKey(id)), number))
 }
 
 //pb:message Header variable 1=complete 2=confirmed,zigzag 3=receipts 4=answered 5=reason 6=used
 //pb:fields 7=chunksValid,write=.appendHasPieces,name=has_pieces 8=audit.differs 9=created 10=newKey
-func (t *variableTable) storeHeader(v *variable) {
+func (t *variableTable) storeMetadata(v *variable) {
 	v.stored.confirmed = v.confirmed
 	v.stored.used = v.used
-	t.out.store(headerKey(v.id), putHeader([]byte{}, v))
+	t.out.store(metadataKey(v.id), putHeader([]byte{}, v))
 }
 
-// appendHasPieces encodes the header's field has_pieces, which records whether v has stored chunks (fetch_chunks.go).
+// appendHasPieces encodes the metadata record's field has_pieces, which records whether v has stored chunks (fetch_chunks.go).
 func (v *variable) appendHasPieces(b []byte, n protowire.Number) []byte {
 	return wire.AppendBool(b, n, !v.chunks.none())
 }
@@ -210,7 +210,7 @@ func (t *variableTable) storeBase(v *variable, novelty []byte) {
 
 // bbolt, a B+tree database that may hold the store, rewrites a whole leaf page when one of its records changes, and never splits
 // a leaf with only leafRecords records. So a large record is padded with that many empty deltas on each side. Otherwise
-// each write of a header would copy it.
+// each write of a metadata record would copy it.
 const largeRecord, leafRecords = 64 << 10, 4
 
 func (t *variableTable) deleteBase(v *variable) {
@@ -319,8 +319,8 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	return nil
 }
 
-// loadVariable loads the header of a variable, or a delta of its base. A base that does not match the variable's type is deleted,
-// because the silos have it.
+// loadVariable loads the metadata record of a variable, or a delta of its base. A base that does not match the variable's type is
+// deleted, because the silos have it.
 func (m *Machine) loadVariable(name, value []byte) error {
 	kind, n := protowire.ConsumeString(name)
 	key, k := protowire.ConsumeString(name[max(n, 0):])
@@ -337,7 +337,7 @@ func (m *Machine) loadVariable(name, value []byte) error {
 	}
 
 	if len(number) == 0 {
-		err := v.loadHeader(value)
+		err := v.loadMetadata(value)
 		m.holds.noteLoaded(v)
 		return err
 	}
@@ -345,7 +345,7 @@ func (m *Machine) loadVariable(name, value []byte) error {
 	v.stored.noteLoaded(binary.BigEndian.Uint64(number), value)
 	if _, err := v.baseState().Join(value); err != nil {
 		m.bases.drop(v)
-		m.vars.storeHeader(v)
+		m.vars.storeMetadata(v)
 	}
 
 	return nil
@@ -368,7 +368,7 @@ func (s *storedBase) noteLoaded(number uint64, value []byte) {
 	s.next = number + 1
 }
 
-func (v *variable) loadHeader(value []byte) error {
+func (v *variable) loadMetadata(value []byte) error {
 	v.requested = true
 	v.stale = true
 	err := consumeHeader(value, v)

@@ -46,7 +46,7 @@ type variable struct {
 	early         [][]byte   // also staged: the deltas that arrived before the last push was sent, and those in answers
 	earlyComplete bool       // the base joined with early contains every answered change
 	chunks        storedBase // the records of the staged deltas from a fetch
-	chunksValid   bool       // the loaded header relies on those records
+	chunksValid   bool       // the loaded metadata record relies on those records
 	answered      []Receipt  // the receipts from answers that the base lacks
 	fetchEnded    bool       // a fetch has ended, and the staged deltas have not been merged since
 

@@ -11,8 +11,8 @@ import (
 
 // See doc.go for the terms that this file uses.
 
-// variableTable contains all variables for which the device keeps any state. It also writes their headers (the records with their
-// flags and receipts) and their bases to the store.
+// variableTable contains all variables for which the device keeps any state. It also writes their metadata records (flags and
+// receipts) and their bases to the store.
 type variableTable struct {
 	config *Config
 	out    *outbox
@@ -148,14 +148,14 @@ func (t *variableTable) setAccessDenied(v *variable, accessDenied bool) {
 		value = []byte{}
 	}
 
-	t.out.store(string(deniedPrefix)+headerKey(v.id)[1:], value)
+	t.out.store(string(deniedPrefix)+metadataKey(v.id)[1:], value)
 }
 
-// confirm records when a silo last allowed the device to read a variable. It stores the time only when it has changed by more
-// than a hundredth of Config.Keep.
-func (t *variableTable) confirm(v *variable, confirmed int64) {
-	v.confirmed = confirmed
-	if drift := confirmed - v.stored.confirmed; max(drift, -drift) > int64(t.config.Keep)/100 {
-		t.storeHeader(v)
+// markAuthorized records when a silo last allowed the device to read a variable. It stores the time only when it has changed by
+// more than a hundredth of Config.Keep.
+func (t *variableTable) markAuthorized(v *variable, authorizedAt int64) {
+	v.confirmed = authorizedAt
+	if drift := authorizedAt - v.stored.confirmed; max(drift, -drift) > int64(t.config.Keep)/100 {
+		t.storeMetadata(v)
 	}
 }

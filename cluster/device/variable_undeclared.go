@@ -43,9 +43,9 @@ func (m *Machine) CountUndeclared() int { return m.vars.undeclared }
 func (v *variable) keepUndecoded(number, value []byte) {
 	v.hasUndecodedBase = true
 	if len(number) == 0 {
-		var header variable
-		_ = header.loadHeader(value) // without a confirmation time, the base counts as too old
-		v.confirmed = header.confirmed
+		var metadata variable
+		_ = metadata.loadMetadata(value) // without an authorization time, the base counts as too old
+		v.confirmed = metadata.confirmed
 		return
 	}
 
@@ -59,11 +59,11 @@ func (v *variable) keepUndecoded(number, value []byte) {
 	s.stateBytes = s.stateBytes + len(value)
 }
 
-// markUndecodedIncomplete marks a base that this build cannot read as incomplete, by storing an empty header for it. It is called
-// when a change that the base lacks has been deleted from the store.
+// markUndecodedIncomplete marks a base that this build cannot read as incomplete, by storing an empty metadata record for it.
+// It is called when a change that the base lacks has been deleted from the store.
 func (t *variableTable) markUndecodedIncomplete(v *variable) {
 	if v.hasUndecodedBase {
-		t.out.store(headerKey(v.id), []byte{})
+		t.out.store(metadataKey(v.id), []byte{})
 	}
 }
 
@@ -73,6 +73,6 @@ func (t *variableTable) deleteUndecoded(v *variable) {
 		v.hasUndecodedBase = false
 		v.undecoded = nil
 		t.deleteBase(v)
-		t.out.store(headerKey(v.id), nil)
+		t.out.store(metadataKey(v.id), nil)
 	}
 }

@@ -28,7 +28,7 @@ type visibleState struct {
 	// See Ages.
 	expiryChecks    uint64
 	lastExpiryCheck int64 // when expiryChecks was last incremented
-	oldest          int64 // the earliest confirmation time of the variables pulled since then
+	oldest          int64 // the earliest authorization time of the variables pulled since then
 }
 
 // Read returns the state that the device shows for a variable. The state is valid until the next call to the machine. The error
@@ -82,7 +82,7 @@ func (m *Machine) Pull(id wire.ID, cursor *wire.Tail) (wire.Object, error) {
 	return state, nil
 }
 
-// Ages returns a counter that increases when a pulled variable may have gone without a silo's confirmation for longer than
+// Ages returns a counter that increases when a pulled variable may have gone without a silo's authorization for longer than
 // Config.Keep, and when the clock has gone back. Effects.Changed reports neither event. So a watcher of many variables must pull
 // them all again when the counter changes.
 func (m *Machine) Ages() uint64 {
@@ -165,7 +165,7 @@ func (d *visibleState) unreadable(v *variable) error {
 		return wrapReason(d.cuts.missingReason(v), ErrNotHeld)
 	case !v.complete:
 		return ErrNotHeld
-	case !d.silo.isSubscribed(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // an onlyLocal variable has no data that a silo could confirm
+	case !d.silo.isSubscribed(v) && d.clock.tooOld(v.confirmed) && !v.onlyLocal(): // an onlyLocal variable has no data that needs a silo's authorization
 		return fmt.Errorf("no silo has confirmed it for %v: %w", time.Duration(d.clock.now()-v.confirmed).Round(time.Second), ErrNotHeld)
 	}
 
@@ -189,7 +189,7 @@ func (d *visibleState) cached(v *variable) wire.Copyable {
 	v.shown = v.baseState().Clone()
 	v.writerStates = map[crdt.Actor][]byte{}
 
-	// A change of this store may have been renewed (push_renewal.go), and then refers to the dots of answered changes by their ledger
+	// A change of this store may have been reissued (push_reissue.go), and then refers to the dots of answered changes by their ledger
 	// names. Those dots are still shown under their openings until the base contains them, so the change must observe both names.
 	shownAs := openingNames(v.answered)
 	for _, e := range v.log {

@@ -18,7 +18,7 @@
 //   - A frame is one message of the underlying connection. It consists of chunks, each of which is a part of one message of the
 //     session.
 //   - A [Service] names the handler of a request or a notification. A notification has no answer.
-//   - The greeting is the first frame in each direction: a [Hello], and then a [Welcome] or a [Refused].
+//   - The handshake is one frame in each direction: a [Hello], and then a [Welcome] or a [Refused].
 //   - The cause of a session is the error with which it has ended: context.Cause of [Session.Context].
 //   - The error of a request shows whether its handler has run: wire.ErrNotExecuted means that it has not, and wire.ErrUnknown that
 //     it may have.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// This is the format of all frames after the handshake (greeting.go). The writer (send.go) builds chunks with appendChunk, and the
+// This is the format of all frames after the handshake (handshake.go). The writer (send.go) builds chunks with appendChunk, and the
 // reader (receive.go) reassembles messages with an assembler.
 //
 // A frame is a sequence of chunks. Numbers are unsigned varints.

@@ -8,6 +8,6 @@ import (
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
-	decode := func(b []byte) (greeting, error) { return decodeGreeting(append([]byte(magic), b...)) }
+	decode := func(b []byte) (greeting, error) { return decodeHandshake(append([]byte(magic), b...)) }
 	decodetest.Golden(t, "Greeting", func(g greeting) []byte { return g.encode()[len(magic):] }, decode)
 }

@@ -358,7 +358,7 @@ func TestGreeting(t *testing.T) {
 	require.Equal(t, refused, err)
 	require.NoError(t, x.Close())
 
-	_, err = decodeGreeting([]byte("<html>"))
+	_, err = decodeHandshake([]byte("<html>"))
 	require.ErrorIs(t, err, ErrProtocol)
 }
 
@@ -369,7 +369,7 @@ func FuzzFrames(f *testing.F) {
 	f.Add(greeting{oldest: 1, newest: 1, Hello: Hello{Token: "t"}}.encode(), []byte{})
 
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		_, _ = decodeGreeting(first)
+		_, _ = decodeHandshake(first)
 		a := assembler{limit: 64}
 		deliver := func(h header, data []byte) error {
 			if h.kind < kindCancel && (h.size <= a.limit) != (uint64(len(data)) == h.size) {
@@ -408,7 +408,7 @@ func FuzzMemoryOfFrames(f *testing.F) {
 			appendChunk(nil, header{kind: kindNotify, size: 1 << 20}, []byte{1}), long,
 			bytes.Repeat(appendChunk(nil, header{kind: kindNotify, size: 2}, []byte{1, 2}), 10_000),
 		}},
-		{Name: "a greeting", Decode: func(b []byte) { _, _ = decodeGreeting(append([]byte(magic), b...)) }, Seeds: [][]byte{
+		{Name: "a greeting", Decode: func(b []byte) { _, _ = decodeHandshake(append([]byte(magic), b...)) }, Seeds: [][]byte{
 			greeting{oldest: 1, newest: 1, Hello: Hello{Token: "t", Seen: "s"}}.encode()[len(magic):],
 			greeting{Welcome: Welcome{Cluster: "c", Principal: "p", Now: 1, MaxMessage: 1, Past: "p"}}.encode()[len(magic):],
 			greeting{refused: Refused{Full, "d"}, over: &wire.OverQuota{Quota: "q", Wait: 1}}.encode()[len(magic):],

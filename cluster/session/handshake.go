@@ -9,8 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The first frame in each direction, the greeting, is the magic string and a protobuf message. Fields that a side does not know are
-// skipped, so the greeting can grow without a new version.
+// The first frame in each direction is the handshake message: the magic string and a protobuf message (type greeting). Fields that
+// a side does not know are skipped, so the message can grow without a new version.
 
 const magic = "martinelli\n"
 
@@ -66,7 +66,7 @@ func reasonOf(f wire.Field) (Reason, error) {
 	return Reason(min(n, 255)), err
 }
 
-func decodeGreeting(frame []byte) (g greeting, err error) {
+func decodeHandshake(frame []byte) (g greeting, err error) {
 	b, ok := bytes.CutPrefix(frame, []byte(magic))
 	if !ok {
 		return g, fmt.Errorf("%w. Check that the URL is that of Silo.Edges", ErrProtocol)
@@ -98,12 +98,12 @@ func (g greeting) send(ctx context.Context, c Conn) error {
 	return c.Write(ctx, frame)
 }
 
-func awaitGreeting(ctx context.Context, c Conn) (greeting, error) {
+func awaitHandshake(ctx context.Context, c Conn) (greeting, error) {
 	frame, err := c.Read(ctx)
 	if err != nil {
 		return greeting{}, fmt.Errorf("waiting for the greeting: %w", err)
 	}
-	return decodeGreeting(frame)
+	return decodeHandshake(frame)
 }
 
 // Greet sends a hello on a connection that this side has dialled, and waits for the answer. A refusal is a *Refused. After any
@@ -113,7 +113,7 @@ func Greet(ctx context.Context, c Conn, h Hello) (Welcome, error) {
 		return Welcome{}, err
 	}
 
-	g, err := awaitGreeting(ctx, c)
+	g, err := awaitHandshake(ctx, c)
 	switch {
 	case err != nil:
 		return Welcome{}, err
@@ -126,9 +126,9 @@ func Greet(ctx context.Context, c Conn, h Hello) (Welcome, error) {
 	return g.Welcome, g.checkVersion()
 }
 
-// AwaitHello waits for the greeting of the side that has dialled. If the error is a *Refused, pass it to [Refuse].
+// AwaitHello waits for the handshake message of the side that has dialled. If the error is a *Refused, pass it to [Refuse].
 func AwaitHello(ctx context.Context, c Conn) (Hello, error) {
-	g, err := awaitGreeting(ctx, c)
+	g, err := awaitHandshake(ctx, c)
 	if err != nil {
 		return Hello{}, err
 	}

@@ -10,13 +10,13 @@ import (
 )
 
 // Machine.Connect calls noteAbsence and beginSession. The pusher then sends the probes (see the type expiryState), passes their
-// answers to handleProbeAnswer, and calls renew before its next push. Renewing a change moves it to a newer opening, which the
+// answers to handleProbeAnswer, and calls reissue before its next push. Reissuing a change moves it to a newer opening, which the
 // ledger still accepts.
 //
 // A tombstone (commit.Tombstone) is what the ledger keeps of a device whose openings it has forgotten. It contains two times. The
 // ledger has forgotten the openings that were created (Opening.Born) up to Horizon. For those created up to Unsure, it has also
 // lost how many of their changes it had processed. So only a change whose opening lies between the two times can be proved to be
-// unprocessed, and can be renewed. session.aliveAt, the time at which the session was last known to be alive, serves as the
+// unprocessed, and can be reissued. session.aliveAt, the time at which the session was last known to be alive, serves as the
 // current time.
 //
 // See doc.go for the terms that this file uses.
@@ -33,19 +33,19 @@ type expiryState struct {
 	openings *openings
 	logs     *changeLogs
 
-	renewalCutoffs map[uint64]int64  // by probed device id: openings created up to this time cannot be renewed
-	renewing       bool              // renew must run before the next push
-	tombstone      *commit.Tombstone // kept until renew has used it
+	reissueCutoffs map[uint64]int64  // by probed device id: openings created up to this time cannot be reissued
+	mustReissue    bool              // reissue must run before the next push
+	tombstone      *commit.Tombstone // kept until reissue has used it
 	tombstoneOf    uint64            // the device id that tombstone belongs to
 }
 
 // oldAge is the age from which the ledger may have forgotten an opening, with a margin for wrong clocks. It is also added to the
-// creation time of a renewed opening. Copies of a store must agree on that time, so the value must never change.
+// creation time of an opening whose changes are reissued. Copies of a store must agree on that time, so the value must never change.
 const oldAge = int64(commit.DeviceTime / 2)
 
 func (es *expiryState) reset() {
-	clear(es.renewalCutoffs)
-	es.renewing = false
+	clear(es.reissueCutoffs)
+	es.mustReissue = false
 	es.tombstone = nil
 	es.tombstoneOf = 0
 }
@@ -61,19 +61,19 @@ func (es *expiryState) noteAbsence(now int64) {
 // isOld reports whether e is a change of this store whose opening is old enough for the ledger to have forgotten it.
 func (es *expiryState) isOld(e *entry) bool { return e.own && e.Opening.Born < es.silo.aliveAt-oldAge }
 
-// needsProbe reports whether e must be pushed alone, as a probe: it is old, and its device id has no renewal cutoff yet.
+// needsProbe reports whether e must be pushed alone, as a probe: it is old, and its device id has no entry in reissueCutoffs yet.
 func (es *expiryState) needsProbe(e *entry) bool {
-	_, probed := es.renewalCutoffs[e.Opening.Device]
+	_, probed := es.reissueCutoffs[e.Opening.Device]
 	return es.isOld(e) && !probed
 }
 
-// mayRenew reports whether a change that the ledger has forgotten may still get a new name. If so, it deletes the cutoff, so
+// mayReissue reports whether a change that the ledger has forgotten may still get a new name. If so, it deletes the cutoff, so
 // that the change is sent again as a probe.
-func (es *expiryState) mayRenew(e *entry) bool {
-	if !es.isOld(e) || e.Opening.Born <= es.renewalCutoffs[e.Opening.Device] {
+func (es *expiryState) mayReissue(e *entry) bool {
+	if !es.isOld(e) || e.Opening.Born <= es.reissueCutoffs[e.Opening.Device] {
 		return false
 	}
-	delete(es.renewalCutoffs, e.Opening.Device)
+	delete(es.reissueCutoffs, e.Opening.Device)
 	return true
 }
 
@@ -84,7 +84,7 @@ func (es *expiryState) mayBeForgotten(e *entry) bool {
 	return es.isOld(e) || e.own && e.position <= es.meta.absenceEnd
 }
 
-// beginSession schedules renew before the first push if the ledger may have forgotten a change. It also replaces the current
+// beginSession schedules reissue before the first push if the ledger may have forgotten a change. It also replaces the current
 // opening if that is old.
 func (es *expiryState) beginSession() {
 	if es.openings.current.Born < es.silo.aliveAt-oldAge {
@@ -93,7 +93,7 @@ func (es *expiryState) beginSession() {
 
 	for _, v := range es.vars.byID {
 		if slices.ContainsFunc(v.log, es.mayBeForgotten) {
-			es.renewing = true
+			es.mustReissue = true
 			return
 		}
 	}
@@ -104,11 +104,11 @@ func (es *expiryState) beginSession() {
 	}
 }
 
-// noteNewChange schedules renew, as beginSession does, for a change of v that is made during a session. The new change may have
+// noteNewChange schedules reissue, as beginSession does, for a change of v that is made during a session. The new change may have
 // observed an old change that has been answered, but is still shown under its old name.
 func (es *expiryState) noteNewChange(v *variable) {
 	if es.silo.online() && v != nil && len(v.log) > 0 && v.log[0].done && es.mayBeForgotten(v.log[0]) {
-		es.renewing = true
+		es.mustReissue = true
 	}
 }
 
@@ -117,27 +117,27 @@ func (es *expiryState) handleProbeAnswer(device uint64, a *commit.Answered, t *c
 	switch {
 	case a == nil || a.Stop == commit.CauseLater: // the probe was postponed, and is sent again
 	case t == nil:
-		es.renewalCutoffs[device] = math.MaxInt64 // nothing can be renewed
+		es.reissueCutoffs[device] = math.MaxInt64 // nothing can be reissued
 	default:
-		es.renewing = true
+		es.mustReissue = true
 		es.tombstone = t
 		es.tombstoneOf = device
 	}
 }
 
-// renewal is what renew knows about the forgotten openings of one device.
-type renewal struct {
+// reissuer holds what reissue knows about the forgotten openings of one device.
+type reissuer struct {
 	commit.Tombstone
 	device  uint64
 	count   func(commit.Sequence) uint64
 	renamed bool
 }
 
-// renew rewrites the unanswered changes of this store. If an operation has observed the dots of an applied change, they are
+// reissue rewrites the unanswered changes of this store. If an operation has observed the dots of an applied change, they are
 // replaced by the ledger's dots. Changes that the ledger has never processed, and whose openings it has forgotten, begin new
 // sequences. The caller ensures that there are no drafts, because the record of a draft cannot be changed.
-func (es *expiryState) renew() {
-	r := &renewal{device: es.tombstoneOf}
+func (es *expiryState) reissue() {
+	r := &reissuer{device: es.tombstoneOf}
 	if es.tombstone != nil {
 		r.Tombstone, r.count = *es.tombstone, es.tombstone.Counts()
 	}
@@ -146,30 +146,30 @@ func (es *expiryState) renew() {
 	}
 
 	for _, v := range es.vars.sorted() {
-		if es.renewLog(v, r) {
+		if es.reissueLog(v, r) {
 			v.invalidate()
 			es.out.changed(v)
 		}
 	}
 
 	if es.tombstone != nil && !r.renamed { // otherwise the next probe makes the ledger remember the device, which keeps its Horizon fixed
-		es.renewalCutoffs[r.device] = r.Horizon
+		es.reissueCutoffs[r.device] = r.Horizon
 	}
 
-	es.renewing = false
+	es.mustReissue = false
 	es.tombstone = nil
 }
 
-// renewLog renews the changes of one variable. It keeps the Sum of each change, so that the change still matches its receipt
+// reissueLog reissues the changes of one variable. It keeps the Sum of each change, so that the change still matches its receipt
 // after the dots in its operation have been renamed.
-func (es *expiryState) renewLog(v *variable, r *renewal) (changed bool) {
+func (es *expiryState) reissueLog(v *variable, r *reissuer) (changed bool) {
 	moves := ledgerNames(v.receipts, v.answered)
 	firstChanges := map[crdt.Actor]commit.Change{}
 	waiting := map[crdt.Actor]bool{} // the openings that have changes which have yet to reach the ledger
 	for _, e := range v.log {
 		before := e.Change
 		if e.own && !e.done {
-			e.Op = v.renewed(e.Op, moves, waiting)
+			e.Op = v.reissuedOp(e.Op, moves, waiting)
 			r.rename(&e.Change, firstChanges, moves)
 		}
 
@@ -187,7 +187,7 @@ func (es *expiryState) renewLog(v *variable, r *renewal) (changed bool) {
 // rename moves c from each opening to its successor (nextName), until it reaches an opening that the ledger has not forgotten, or
 // in which the ledger has processed c. The first moved change of a sequence gets the number 1, and the later changes follow it.
 // firstChanges contains that first change for each old opening of this log. rename records the moved dots in moves.
-func (r *renewal) rename(c *commit.Change, firstChanges map[crdt.Actor]commit.Change, moves dotMap) {
+func (r *reissuer) rename(c *commit.Change, firstChanges map[crdt.Actor]commit.Change, moves dotMap) {
 	for o := &c.Opening; o.Device == r.device && r.Unsure < o.Born && o.Born <= r.Horizon; {
 		first, begun := firstChanges[o.Name]
 		if !begun {
@@ -211,12 +211,12 @@ func (r *renewal) rename(c *commit.Change, firstChanges map[crdt.Actor]commit.Ch
 	}
 }
 
-// renewed returns op with its observed dots renamed according to moves. waiting contains the openings whose changes have yet to
+// reissuedOp returns op with its observed dots renamed according to moves. waiting contains the openings whose changes have yet to
 // reach the ledger.
 //
 // The device has no receipts for a variable that it does not hold, so it cannot rename the dots of answered changes there. An
 // operation that does not depend on the state (Blind) omits those dots.
-func (v *variable) renewed(op []byte, moves dotMap, waiting map[crdt.Actor]bool) []byte {
+func (v *variable) reissuedOp(op []byte, moves dotMap, waiting map[crdt.Actor]bool) []byte {
 	differs := false
 	renamed, err := v.renamed(op, func(observed crdt.Run, each func(crdt.Run)) {
 		moves.resolve(observed, func(r crdt.Run) {
@@ -236,7 +236,7 @@ func (v *variable) renewed(op []byte, moves dotMap, waiting map[crdt.Actor]bool)
 	return renamed
 }
 
-// nextName returns the name of the opening that succeeds a renewed one. All copies of a store must compute the same name.
+// nextName returns the name of the opening that succeeds a forgotten one. All copies of a store must compute the same name.
 func nextName(name crdt.Actor) crdt.Actor {
 	return crdt.FirstOpening | (name*0x9e3779b97f4a7c15+1)&(crdt.FirstOpening-1)
 }

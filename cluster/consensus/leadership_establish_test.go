@@ -16,7 +16,7 @@ func TestTheLateEndOfAnEarlierReignDoesNotStopALeader(t *testing.T) {
 		l := c.leader()
 		c.propose(l, "a")
 		g := c.groups[l]
-		g.recordConfirmedTerm(g.raft.CurrentTerm() - 1)
+		g.recordEstablishedTerm(g.raft.CurrentTerm() - 1)
 		require.True(t, g.IsLeader())
 
 		c.propose(l, "b")
