@@ -106,15 +106,15 @@ package mesh
 // For maintainers.
 //
 // A Node (node.go) wraps one spread.Machine, which keeps the variables in memory and does no I/O. Each input takes Node.mu, calls
-// the state machine, and applies the state machine's effects: frames go to the overlay, and changes go to the journal, the change
-// logs, the views and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick
+// the state machine, and applies the state machine's effects: frames go to the overlay, and changes go to the write buffer, the
+// change logs, the views and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick
 // each period.
 //
 // # Steps of a delivery
 //
 // The sender's state machine keeps the variable in memory. The receiver's state machine joins the variable's state, and emits a
-// receipt. The receiving node queues the receipt in journal.receipts, and flush confirms it only after the changes are in the
-// store. The sender's state machine then reports the variable as delivered, and the journal records this, so that the next Open
+// receipt. The receiving node queues the receipt in writeBuffer.receipts, and flush confirms it only after the changes are in the
+// store. The sender's state machine then reports the variable as delivered, and the write buffer records this, so that the next Open
 // does not deliver it again. Machine.HandOver starts delivering the variables that the node has forwarded. Machine.Leave does the
 // same for the variables that it has written or confirmed.
 //
@@ -134,7 +134,6 @@ package mesh
 //   - A receipt confirms a delivery.
 //   - A barrier is a sequence number that the state machine passes when the node has caught up with its neighbours.
 //   - A node holds a kind completely if its interest covers all keys of the kind.
-//   - The journal tracks the records in the store, and buffers the unwritten ones. It is not the journal of a grain.
 //   - A change log has the recent novelties of one variable, for watches and views (changelog.go).
 //   - A job is a process for one key. A run is one call of the process's function for that key.
 //   - An invariant's record is opaque data in which it remembers its threshold crossings. The node stores one for each invariant

@@ -51,8 +51,8 @@ func (n *Node) checkDrained() error {
 	}
 
 	// The state machine cannot deliver a stored variable whose kind this build lacks, and does not count it.
-	for id := range n.journal.storedSizes {
-		if _, known := n.variables[id.Kind()]; !known && !n.journal.delivered[id] {
+	for id := range n.writeBuffer.storedSizes {
+		if _, known := n.variables[id.Kind()]; !known && !n.writeBuffer.delivered[id] {
 			return fmt.Errorf("%w: this build lacks the stored variable %.200v: drain with a build that has it, or give it up with Prune", ErrUndelivered, id)
 		}
 	}

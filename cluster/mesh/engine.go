@@ -113,7 +113,7 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 			once.Silo = n.incarnationID
 		}
 
-		stored = n.journal.nextCommit()
+		stored = n.writeBuffer.nextCommit()
 		return nil
 	})
 	if err != nil {
@@ -155,8 +155,8 @@ func (e engine) write(id wire.ID, op []byte) error {
 		return ErrClosed
 	case !n.machine.Interest().Has(id):
 		return ErrNoInterest
-	case n.journal.failure != nil:
-		return fmt.Errorf("%w: %w", wire.ErrNotExecuted, n.journal.failure)
+	case n.writeBuffer.failure != nil:
+		return fmt.Errorf("%w: %w", wire.ErrNotExecuted, n.writeBuffer.failure)
 	case !e.useTickTime:
 		now = n.environment.Now()
 	}

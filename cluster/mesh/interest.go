@@ -100,7 +100,7 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 
 			for _, id := range n.machine.IDs(scope) {
 				if !oldInterest.Has(id) { // the node may only have forwarded it so far, and then the store lacks it
-					n.journal.rewrite(id, n.machine.State(id))
+					n.writeBuffer.rewrite(id, n.machine.State(id))
 				}
 			}
 
@@ -115,9 +115,9 @@ func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err e
 	err = n.machine.SetInterest(scope)
 
 	// A variable that is held again may get new writes, so its earlier delivery no longer counts.
-	for id := range n.journal.delivered {
+	for id := range n.writeBuffer.delivered {
 		if scope.Has(id) {
-			n.journal.setDelivered(id, false)
+			n.writeBuffer.setDelivered(id, false)
 		}
 	}
 

@@ -17,13 +17,12 @@ import (
 
 // This file implements a node's lifecycle from Open to Close, and drives its spread.Machine. The environment (a seam.World) calls
 // handle with the overlay's events, and tick once per period. These two and the application's calls use the state machine under
-// mu. applyEffects then sends the state machine's frames, and passes its changes to the journal, the change logs, the views and
+// mu. applyEffects then sends the state machine's frames, and passes its changes to the write buffer, the change logs, the views and
 // the scheduler. The store is written, and processes run, outside mu.
 //
-// The journal buffers the writes to the store, and a change log has the recent changes of one variable. The node holds a kind
-// completely if it holds all its keys. When it stops holding or forwarding a variable, it delivers the variable to a node that
-// wants it, which confirms with a receipt. A barrier is a sequence number that the state machine passes when the node has caught up
-// with its neighbours.
+// A change log has the recent changes of one variable. The node holds a kind completely if it holds all its keys. When it stops
+// holding or forwarding a variable, it delivers the variable to a node that wants it, which confirms with a receipt. A barrier is a
+// sequence number that the state machine passes when the node has caught up with its neighbours.
 
 // place is embedded in Node, and makes it a variable.Place. The alias keeps the field unexported.
 type place = wire.AtPlace
@@ -52,7 +51,7 @@ type Node struct {
 	mu              sync.Mutex
 	closed          bool
 	machine         *spread.Machine
-	journal         journal
+	writeBuffer     writeBuffer
 	changeLogs      changeLogs
 	scheduler       scheduler
 	interestVersion uint64                 // how many times the interest was set
@@ -122,7 +121,7 @@ func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 
 	if err != nil {
 		n.cancel()
-		return nil, errors.Join(err, n.journal.close())
+		return nil, errors.Join(err, n.writeBuffer.close())
 	}
 
 	return n, nil
@@ -183,7 +182,7 @@ func (n *Node) applyEffects(e spread.Effects) {
 
 	for _, c := range e.Changes {
 		n.stats.Changes++
-		n.journal.add(c.ID, n.machine.State(c.ID), c.Novelty)
+		n.writeBuffer.add(c.ID, n.machine.State(c.ID), c.Novelty)
 		n.changeLogs.add(c.ID, c.Novelty)
 		n.views.VariableChanged(c.ID)
 		n.scheduler.changed(c.ID)
@@ -191,22 +190,22 @@ func (n *Node) applyEffects(e spread.Effects) {
 
 	// The sender drops its copy when it gets the receipt. So with a store, the receipt waits for the next flush.
 	for _, r := range e.Receipts {
-		if j := &n.journal; j.store == nil {
+		if buf := &n.writeBuffer; buf.store == nil {
 			n.machine.Confirm(r)
-		} else if len(j.receipts) < maxReceipts {
-			j.receipts = append(j.receipts, r)
+		} else if len(buf.receipts) < maxReceipts {
+			buf.receipts = append(buf.receipts, r)
 		}
 	}
 
 	// A forwarded variable that has no receipt is stored as undelivered, although the node does not hold it, so that the next Open
 	// delivers it.
 	for _, s := range e.Stranded {
-		n.journal.rewrite(s.ID, s.State)
-		n.journal.setDelivered(s.ID, false)
+		n.writeBuffer.rewrite(s.ID, s.State)
+		n.writeBuffer.setDelivered(s.ID, false)
 	}
 
 	for _, id := range e.Delivered {
-		n.journal.setDelivered(id, true)
+		n.writeBuffer.setDelivered(id, true)
 	}
 
 	for _, err := range e.Failures {
@@ -385,7 +384,7 @@ func (n *Node) shutDown() error {
 	}
 
 	var undelivered error
-	if n.journal.store == nil {
+	if n.writeBuffer.store == nil {
 		undelivered = n.leave()
 	}
 
@@ -405,7 +404,7 @@ func (n *Node) shutDown() error {
 
 	return errors.Join(undelivered, ended, withCloseTimeout("the store is still open: check its disk", func() error {
 		n.storeLock <- struct{}{} // never released
-		return errors.Join(n.flush(), n.journal.close())
+		return errors.Join(n.flush(), n.writeBuffer.close())
 	}))
 }
 

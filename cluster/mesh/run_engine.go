@@ -117,7 +117,7 @@ func (t *runEngine) id() wire.ID { return wire.NewID(t.job.process.name, t.job.k
 // Load implements wire.Fenced, by which an invariant remembers its threshold crossings for one key. On silos that record is
 // shared and fenced. Here each node has its own record, in its store.
 func (t *runEngine) Load(context.Context) (record []byte, err error) {
-	err = t.locked(func(*scheduler) { record = t.n.journal.invariantRecords[t.id()] })
+	err = t.locked(func(*scheduler) { record = t.n.writeBuffer.invariantRecords[t.id()] })
 	return record, err
 }
 
@@ -125,8 +125,8 @@ func (t *runEngine) Load(context.Context) (record []byte, err error) {
 func (t *runEngine) Save(ctx context.Context, record []byte) error {
 	var stored *commit
 	err := t.locked(func(*scheduler) {
-		t.n.journal.setInvariantRecord(t.id(), record)
-		stored = t.n.journal.nextCommit()
+		t.n.writeBuffer.setInvariantRecord(t.id(), record)
+		stored = t.n.writeBuffer.nextCommit()
 	})
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func (n *Node) Status() Status {
 	s.Overlay = n.overlay.Stats()
 	s.Held, s.Forwarded = n.machine.Count()
 	s.Undelivered = n.machine.Undelivered()
-	s.Dormant = len(n.journal.storedOutside(n.machine.Interest()))
+	s.Dormant = len(n.writeBuffer.storedOutside(n.machine.Interest()))
 	s.Troubles = append(n.environment.Troubles(), n.warnings()...)
 	s.Skipped = n.scheduler.skipped()
 
@@ -64,7 +64,7 @@ func (n *Node) Status() Status {
 // warnings returns the health warnings of the store, the links and the processes. The seam.World logs its own warnings. The
 // caller holds mu.
 func (n *Node) warnings() []error {
-	return slices.Concat(n.journal.warnings(n.lastTick), n.machine.Troubles(), n.scheduler.warnings())
+	return slices.Concat(n.writeBuffer.warnings(n.lastTick), n.machine.Troubles(), n.scheduler.warnings())
 }
 
 // logWarnings logs the health warnings that are new since the last tick. The caller holds mu.

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file does the I/O of a node's store; journal.go defines its layout and the buffer of unwritten records. Open reads the
+// This file does the I/O of a node's store; write_buffer.go defines its layout and the buffer of unwritten records. Open reads the
 // store with openStore, and SetInterest with loadDormant. Each tick and each waiting write call storeSoon, which starts one
 // writer that flushes the buffer as a batch. After Open, any goroutine that uses the store holds Node.storeLock. Node.mu is never
 // held during I/O, so a stalled disk does not stop reads or forwarding.
@@ -47,7 +47,7 @@ func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool)
 		sizes: map[wire.ID]storedSize{}, states: map[wire.ID]wire.Object{}, delivered: map[wire.ID]bool{},
 	}
 
-	return c, n.journal.store.Load(ctx, func(key string, value []byte) error {
+	return c, n.writeBuffer.store.Load(ctx, func(key string, value []byte) error {
 		switch {
 		case !c.hasHeader:
 			c.hasHeader = true
@@ -126,18 +126,18 @@ func (c *storeContents) addDelta(b build, id wire.ID, delta []byte, wanted bool)
 // openStore opens the store, and writes its header and this build's schemas. It returns the stored variables that are in the
 // scope, and those that are still to be delivered.
 func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVariable, err error) {
-	j := &n.journal
-	j.store = n.config.Store
-	j.invariantRecords = map[wire.ID][]byte{}
+	buf := &n.writeBuffer
+	buf.store = n.config.Store
+	buf.invariantRecords = map[wire.ID][]byte{}
 
 	if n.config.Dir != "" {
-		j.store, err = store.Open(ctx, n.config.Dir)
+		buf.store, err = store.Open(ctx, n.config.Dir)
 		if err != nil {
 			return nil, fmt.Errorf("mesh: %w", err)
 		}
 	}
 
-	if j.store == nil {
+	if buf.store == nil {
 		return nil, nil
 	}
 
@@ -149,17 +149,17 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 		return nil, err
 	}
 
-	j.storedSizes = c.sizes
-	j.invariantRecords = c.invariantRecords
-	j.delivered = c.delivered
+	buf.storedSizes = c.sizes
+	buf.invariantRecords = c.invariantRecords
+	buf.delivered = c.delivered
 
 	if !c.hasHeader {
-		j.records = append(j.records, store.Record{Key: headerKey, Value: []byte(storeFormat + n.config.Name)})
+		buf.records = append(buf.records, store.Record{Key: headerKey, Value: []byte(storeFormat + n.config.Name)})
 	}
 
 	for name, kind := range n.variables {
 		if kind.Schema != nil && !bytes.Equal(kind.Schema, c.schemas[name]) {
-			j.records = append(j.records, store.Record{Key: schemaPrefix + name, Value: kind.Schema})
+			buf.records = append(buf.records, store.Record{Key: schemaPrefix + name, Value: kind.Schema})
 		}
 	}
 
@@ -170,14 +170,14 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVariable, error) {
 	n.mu.Lock()
 	interest := n.machine.Interest()
-	dormant := n.journal.storedOutside(interest)
+	dormant := n.writeBuffer.storedOutside(interest)
 	n.mu.Unlock()
 
 	if !slices.ContainsFunc(dormant, scope.Has) {
 		return nil, nil
 	}
 
-	// The last changes of a dormant variable may still be in the journal's buffer.
+	// The last changes of a dormant variable may still be in the write buffer.
 	if err := n.flush(); err != nil {
 		return nil, err
 	}
@@ -186,7 +186,7 @@ func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVar
 	return c.variables, err
 }
 
-// withStore acquires storeLock, calls f, and flushes the journal.
+// withStore acquires storeLock, calls f, and flushes the write buffer.
 func (n *Node) withStore(ctx context.Context, f func() error) error {
 	select {
 	case n.storeLock <- struct{}{}:
@@ -227,29 +227,29 @@ func (n *Node) changeStore(ctx context.Context, f func() error) error {
 	return c.err
 }
 
-// flush writes the journal's records as one batch. It then confirms the deliveries and wakes the writers that waited for them.
+// flush writes the buffered records as one batch. It then confirms the deliveries and wakes the writers that waited for them.
 // After a failure the records are kept for the next attempt. The caller holds storeLock.
 func (n *Node) flush() (err error) {
-	j := &n.journal
+	buf := &n.writeBuffer
 	n.mu.Lock()
-	batch := j.takeBatch()
-	waiting := j.next
-	receipts := j.receipts
-	j.next, j.receipts, j.writeStart = nil, nil, n.lastTick
+	batch := buf.takeBatch()
+	waiting := buf.next
+	receipts := buf.receipts
+	buf.next, buf.receipts, buf.writeStart = nil, nil, n.lastTick
 	n.mu.Unlock()
 
 	if len(batch) > 0 {
 		// The last argument makes Write wait until the batch is on disk.
-		err = j.store.Write(context.Background(), batch, true)
+		err = buf.store.Write(context.Background(), batch, true)
 	}
 
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	j.failure = err
-	j.writeStart = (time.Time{})
+	buf.failure = err
+	buf.writeStart = (time.Time{})
 	if err != nil {
-		j.records = append(batch, j.records...)
+		buf.records = append(batch, buf.records...)
 	} else {
 		for _, r := range receipts {
 			n.machine.Confirm(r)
@@ -266,11 +266,11 @@ func (n *Node) flush() (err error) {
 
 // storeSoon starts a writer unless one is running. All changes that arrive during one write share the next write.
 func (n *Node) storeSoon() {
-	j := &n.journal
+	buf := &n.writeBuffer
 	n.mu.Lock()
-	start := j.hasWork() && !j.busy && !n.closed
+	start := buf.hasWork() && !buf.busy && !n.closed
 	if start {
-		j.busy = true
+		buf.busy = true
 		n.running.Add(1)
 	}
 	n.mu.Unlock()
@@ -281,12 +281,12 @@ func (n *Node) storeSoon() {
 
 	n.spawn(false, func() {
 		for again := true; again; {
-			_ = n.withStore(n.lifetime, func() error { return nil }) // the journal keeps the error
+			_ = n.withStore(n.lifetime, func() error { return nil }) // the write buffer keeps the error
 			n.mu.Lock()
 
 			// Continue only if a caller is waiting for a commit. Other changes wait for the next tick.
-			again = j.next != nil && !n.closed
-			j.busy = again
+			again = buf.next != nil && !n.closed
+			buf.busy = again
 			n.mu.Unlock()
 		}
 	})
@@ -317,17 +317,17 @@ func (n *Node) Prune(ctx context.Context) error {
 			}
 
 			n.machine.Abandon()
-			j, interest := &n.journal, n.machine.Interest()
-			for _, id := range j.storedOutside(interest) {
-				j.deleteRecords(id, 0)
-				j.setDelivered(id, false)
-				delete(j.storedSizes, id)
-				delete(j.dirty, id)
+			buf, interest := &n.writeBuffer, n.machine.Interest()
+			for _, id := range buf.storedOutside(interest) {
+				buf.deleteRecords(id, 0)
+				buf.setDelivered(id, false)
+				delete(buf.storedSizes, id)
+				delete(buf.dirty, id)
 			}
 
-			for id := range j.invariantRecords {
+			for id := range buf.invariantRecords {
 				if p := n.kinds[id.Kind()].Process(); p == nil || !interest.Has(wire.NewID(p.Of, id.Key())) {
-					j.setInvariantRecord(id, nil)
+					buf.setInvariantRecord(id, nil)
 				}
 			}
 

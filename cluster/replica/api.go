@@ -131,7 +131,7 @@ type (
 	// and include all deltas of each of their positions. A neighbour is sent only the deltas that it has not reached within half
 	// of Config.Retry. The machine retains the list. It does not infer from the list that objects have changed: see Machine.Add.
 	Applied struct{ Deltas []Delta }
-	// Omitted reports that this node has skipped a delta at a position of the common log. It must come before the Applied of that
+	// Omitted reports that this node has skipped a delta at a position of the replicated log. It must come before the Applied of that
 	// position, or of a later one. Neighbours then send their deltas of that kind up to that position.
 	Omitted struct {
 		Kind string

@@ -9,18 +9,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// All nodes apply the deltas of one common log, so these usually need not be sent. The host reports them by Applied. They wait in
+// All nodes apply the deltas of one replicated log, so these usually need not be sent. The host reports them by Applied. They wait in
 // a queue here, while the neighbours report their positions in that log in their acknowledgements. At each Tick, tickApplied
 // drops the deltas that all neighbours have. After half of Config.Retry it sends the others to the neighbours that lack them.
 
-// Delta is the change that the common log, which all nodes apply, makes to a variable at a position.
+// Delta is the change that the replicated log, which all nodes apply, makes to a variable at a position.
 type Delta struct {
 	Pos   uint64
 	Key   wire.ID
 	Bytes []byte
 }
 
-// logProgress is how far a node is in the common log. The node has every delta up to pos, except that it may lack the deltas of a kind
+// logProgress is how far a node is in the replicated log. The node has every delta up to pos, except that it may lack the deltas of a kind
 // for which it has skipped a delta (see Omitted), up to the position of that omission.
 type logProgress struct {
 	pos     uint64
@@ -86,7 +86,7 @@ func (m *Machine) onApplied(deltas []Delta) {
 // tickApplied reports this node's position to the neighbours, and sends them the deltas that they have not reached in time.
 func (m *Machine) tickApplied() {
 	for _, p := range m.sortedPeers {
-		// Acknowledgements carry the position in the common log, and reportedPos is the position in the last one.
+		// Acknowledgements carry the position in the replicated log, and reportedPos is the position in the last one.
 		p.ackDue = p.ackDue || p.reportedPos != m.logProgress.pos
 	}
 

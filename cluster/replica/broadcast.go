@@ -49,7 +49,7 @@ type broadcast struct {
 
 // broadcastID identifies a delta by its content. So a write, the same write as forwarded by a build without trees, and a repair
 // that equals it have the same id.
-func broadcastID(position uint64, delta []byte) uint64 { return mix(position, xxh3.Hash(delta)) }
+func broadcastID(idHash uint64, delta []byte) uint64 { return mix(idHash, xxh3.Hash(delta)) }
 
 // incarnationHash identifies one incarnation of a node.
 func incarnationHash(id machine.NodeID, incarnation machine.Incarnation) uint64 {
@@ -147,7 +147,7 @@ func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 
 // originate makes this node the root of a novelty.
 func (m *Machine) originate(e *entry, novelty []byte, redundant bool) *broadcast {
-	bc := &broadcast{id: broadcastID(e.position, novelty), root: rootless, entry: e}
+	bc := &broadcast{id: broadcastID(e.idHash, novelty), root: rootless, entry: e}
 	if !redundant {
 		bc.root, bc.replicaSetHash, bc.replicaPeers = m.incarnationHash, m.replicaSetHash(e.replicaPeers), e.replicaPeers
 	}

@@ -262,8 +262,8 @@ func addSums(all []uint64, f wire.Field) ([]uint64, error) {
 	return all, nil
 }
 
-// check rejects a request without ranges, or with ranges beyond the last position (the hash of a key). Each sum covers one range
-// of 1<<shift positions, and the first range contains lo.
+// check rejects a request without ranges, or with ranges beyond the last id hash (the hash of a variable's kind and key). Each
+// sum covers one range of 1<<shift id hashes, and the first range contains lo.
 func (s *sums) check() error {
 	if n := uint64(len(s.sums)); n == 0 || n-1 > math.MaxUint64>>s.shift-s.lo>>s.shift {
 		return errRange

@@ -41,7 +41,7 @@
 // Each message reports whether its sender supports trees. A neighbour that does not is sent payloads instead of announcements.
 // Older builds skip that field, so trees do not require a new cluster format.
 //
-// # A common log
+// # A replicated log
 //
 // Deltas that all nodes read from one log (Applied) need not be sent. Each node reports its position in that log in its
 // acknowledgements. A delta is sent only to a neighbour that has not reached the delta's position a little later: a neighbour
@@ -74,22 +74,21 @@
 //   - A peer is a neighbour: another node that this one replicates with, not the glossary's device. The replica peers of a
 //     variable are the neighbours that hold it too.
 //   - A novelty is the part of a delta that was new to a state. A stream is the ordered sequence of frames to one neighbour.
-//   - "The log" is the host's durable log of novelties (Log, Logged). The common log is the one that all nodes apply (Applied).
+//   - "The log" is the host's durable log of novelties (Log, Logged). The replicated log is the one that all nodes apply (Applied).
 //   - A kind is a declared variable or family. An entry is the machine's record of one variable.
-//   - The position of a variable is the hash of its kind and key. Passes go through variables in that order (index.go). A
-//     position in the common log or in a stream is a sequence number instead.
+//   - A variable's id hash is the hash of its kind and key. Passes go through variables in that order (index.go).
 //   - A frame is one numbered item of a stream: a novelty, an announcement or an end marker. An end marker is an empty frame,
 //     which signals that the sender's pass or repair has ended. The window holds the frames that are not acknowledged (stream.go).
 //   - A ticket is the sequence number of a Log effect. An incarnation hash is a hash of a node's id and incarnation.
 //   - A broadcast is a delta that travels along a tree. A control message carries grafts, prunes, and the ids of stable
 //     broadcasts (broadcast.go, graft.go).
 //   - A novelty is redundant (Local.Spare) if the neighbours usually get it another way too, so that it may wait.
-//   - The type logProgress is a node's position in the common log (applied.go).
+//   - The type logProgress is a node's position in the replicated log (applied.go).
 //   - The replica set hash (replicaSetHash) is a hash of a root and its replica peers: see Trees.
 //   - A dirty variable may differ from a neighbour's, and waits for a request that carries its digest (repair.go).
 //   - A variable is unloaded while its object is not in memory, and the machine keeps only its key and hash (Machine.Rest).
 //   - A digest is a short description of a state, from which another replica computes the delta that the state lacks.
-//   - A bucket holds the variables in one of a pass's ranges of positions. An index is a list of buckets (index.go).
+//   - A bucket holds the variables in one of a pass's ranges of id hashes. An index is a list of buckets (index.go).
 //   - An eager link gets payloads, and a lazy link gets announcements. A graft requests a payload and makes the link eager. A
 //     prune makes it lazy. A broadcast is stable once its root has declared that all the root's replica peers have logged it.
 //   - Machine.hooks lets tests switch off individual safety measures. Outside tests, every On() is false.

@@ -45,7 +45,7 @@ func (m *Machine) recordPayload(p *peer, e *entry, f frame, fromGraft bool) *bro
 		return nil
 	}
 
-	id := broadcastID(e.position, f.delta)
+	id := broadcastID(e.idHash, f.delta)
 	known := m.recentBroadcast(id)
 	m.missing.Arrived(id)
 
@@ -169,7 +169,7 @@ func (m *Machine) onTreeControl(p *peer, n *treeControl) {
 		if e := m.sharedEntry(f.key, p); e != nil {
 			m.join(p, e, f, true)
 		} else { // this node does not share the variable with p, but may share it with another announcer
-			m.missing.Withdraw(broadcastID(position(f.key), f.delta), p.id)
+			m.missing.Withdraw(broadcastID(idHash(f.key), f.delta), p.id)
 		}
 	}
 

@@ -326,7 +326,7 @@ func (c *cluster) equal() bool {
 
 // keeps reports whether a variable is kept on a node, where each is kept on two.
 func (c *cluster) keeps(id machine.NodeID, key wire.ID) bool {
-	first := position(key) % uint64(len(c.ids))
+	first := idHash(key) % uint64(len(c.ids))
 	return c.ids[first] == id || c.ids[(first+1)%uint64(len(c.ids))] == id
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// This file holds the machine's variables. Each has an entry, which is found by its key, or by its position: a hash of its
-// kind and key. An index sorts entries into buckets by position, so that an anti-entropy pass (pass.go) can compare the same range
+// This file holds the machine's variables. Each has an entry, which is found by its key, or by its id hash: a hash of its
+// kind and key. An index sorts entries into buckets by id hash, so that an anti-entropy pass (pass.go) can compare the same range
 // on two nodes. Each kind has an index, and the machine has one of all kinds.
 //
 // A novelty is the part of a delta that was new to a state. The replica peers of a variable are the neighbouring nodes that hold
@@ -20,7 +20,7 @@ import (
 type entry struct {
 	key                 wire.ID
 	kind                *kind
-	position            uint64 // the hash of its kind and key, which orders passes
+	idHash              uint64 // the hash of its kind and key, which orders passes
 	object              Object
 	evicted             bool  // it was evicted, or is unloaded
 	queuedAnnouncements int32 // how many of its novelties wait in Machine.announcements
@@ -40,23 +40,23 @@ type entry struct {
 // Key implements keymap.Keyed.
 func (e *entry) Key() wire.ID { return e.key }
 
-// position returns the place of a key in the order of a pass. It is the same on every node.
-func position(key wire.ID) uint64 {
+// idHash hashes the kind and key of a variable, which determines its order in a pass. It is the same on every node.
+func idHash(key wire.ID) uint64 {
 	return xxh3.HashStringSeed(key.Key(), xxh3.HashString(key.Kind()))
 }
 
 // bucketSize is the maximum for the average number of variables in a range of a pass.
 const bucketSize = 16
 
-// index holds variables by position.
+// index holds variables by id hash.
 type index struct {
-	buckets      []bucket // by the topmost bits of the position
+	buckets      []bucket // by the topmost bits of the id hash
 	bits         uint8
 	len          int
 	unloadedKind *kind // the kind of its unloaded variables; nil if it holds none
 }
 
-// bucket holds the variables in one range of positions.
+// bucket holds the variables in one range of id hashes.
 type bucket struct {
 	entries   []*entry
 	unloaded  unloadedList // see unload.go
@@ -70,7 +70,7 @@ func newIndex() index { return index{buckets: make([]bucket, 1)} }
 
 func (x *index) shift() uint8 { return 64 - x.bits }
 
-func (x *index) bucket(position uint64) *bucket { return x.at(position >> x.shift()) }
+func (x *index) bucket(idHash uint64) *bucket { return x.at(idHash >> x.shift()) }
 
 // at returns bucket i. After the index has grown, it divides each bucket at its first use, so that no call pays for all
 // buckets.
@@ -80,9 +80,9 @@ func (x *index) at(i uint64) *bucket {
 		half := uint64(1) << x.shift()
 		lower.undivided = false
 		higher.counted = lower.counted
-		lower.entries, higher.entries = split(lower.entries, func(e *entry) bool { return e.position&half == 0 })
-		higher.unloaded = lower.unloaded.where(nil, func(r unloaded) bool { return r.position&half != 0 })
-		lower.unloaded = lower.unloaded.where(lower.unloaded[:0], func(r unloaded) bool { return r.position&half == 0 })
+		lower.entries, higher.entries = split(lower.entries, func(e *entry) bool { return e.idHash&half == 0 })
+		higher.unloaded = lower.unloaded.where(nil, func(r unloaded) bool { return r.idHash&half != 0 })
+		lower.unloaded = lower.unloaded.where(lower.unloaded[:0], func(r unloaded) bool { return r.idHash&half == 0 })
 	}
 
 	return &x.buckets[i]
@@ -94,7 +94,7 @@ func (x *index) add(e *entry) {
 		x.grow()
 	}
 
-	b := x.bucket(e.position)
+	b := x.bucket(e.idHash)
 	b.entries = append(b.entries, e)
 }
 
@@ -128,7 +128,7 @@ func split[E any](items []E, isFirst func(E) bool) (matching, others []E) {
 }
 
 func (x *index) remove(e *entry) {
-	b := x.bucket(e.position)
+	b := x.bucket(e.idHash)
 	if i := slices.Index(b.entries, e); i >= 0 {
 		b.entries = slices.Concat(b.entries[:i], b.entries[i+1:])
 		x.len--
@@ -138,7 +138,7 @@ func (x *index) remove(e *entry) {
 // count is the number of buckets that [lo, last] touches.
 func (x *index) count(lo, last uint64) uint64 { return last>>x.shift() - lo>>x.shift() + 1 }
 
-// walk calls f for each bucket that the positions [lo, last] touch, in order. f gets the bucket's last position within that
+// walk calls f for each bucket that the id hashes [lo, last] touch, in order. f gets the bucket's last id hash within that
 // range, and its variables within the range. f returns false to stop.
 func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 	end := last >> x.shift()
@@ -149,12 +149,12 @@ func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 		if i<<x.shift() < lo || bucketLast > last {
 			inside = bucket{}
 			for _, e := range b.entries {
-				if e.position >= lo && e.position <= last {
+				if e.idHash >= lo && e.idHash <= last {
 					inside.entries = append(inside.entries, e)
 				}
 			}
 
-			inside.unloaded = b.unloaded.where(nil, func(r unloaded) bool { return r.position >= lo && r.position <= last })
+			inside.unloaded = b.unloaded.where(nil, func(r unloaded) bool { return r.idHash >= lo && r.idHash <= last })
 		}
 
 		if !f(min(bucketLast, last), inside) || i == end {
@@ -163,9 +163,9 @@ func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 	}
 }
 
-// mix computes one summand of a range's sum from a variable's position and its state's hash.
-func mix(position, hash uint64) uint64 {
-	z := position*0x9e3779b97f4a7c15 ^ hash
+// mix computes one summand of a range's sum from a variable's id hash and its state's hash.
+func mix(idHash, hash uint64) uint64 {
+	z := idHash*0x9e3779b97f4a7c15 ^ hash
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
 	z = (z ^ z>>27) * 0x94d049bb133111eb
 	return z ^ z>>31
@@ -211,7 +211,7 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 	}
 
 	m.dropUnloaded(k, key)
-	e := &entry{key: key, kind: k, position: position(key), object: object}
+	e := &entry{key: key, kind: k, idHash: idHash(key), object: object}
 	m.byKey.Put(e)
 	m.index.add(e)
 	k.index.add(e)

@@ -15,7 +15,7 @@ func TestAnIndexGrowsInPlace(t *testing.T) {
 	all := map[*entry]bool{}
 	add := func(n int) {
 		for range n {
-			e := &entry{position: rng.Uint64()}
+			e := &entry{idHash: rng.Uint64()}
 			all[e] = true
 			x.add(e)
 		}
@@ -29,7 +29,7 @@ func TestAnIndexGrowsInPlace(t *testing.T) {
 	seen := 0
 	x.walk(0, math.MaxUint64, func(last uint64, b bucket) bool {
 		for _, e := range b.entries {
-			require.True(t, all[e] && e.position >= lo && e.position <= last)
+			require.True(t, all[e] && e.idHash >= lo && e.idHash <= last)
 			seen++
 		}
 

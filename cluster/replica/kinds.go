@@ -14,7 +14,7 @@ import (
 // names the kinds that differ (onTotals). So idle nodes compare everything with one small message, however many variables
 // they have.
 //
-// The replica peers of a variable are the neighbouring nodes that hold it too, as Config.Shares reports. A variable's position is
+// The replica peers of a variable are the neighbouring nodes that hold it too, as Config.Shares reports. A variable's id hash is
 // the hash of its kind and key. A variable is unloaded while only its key and hash are in memory.
 
 // kind holds the variables of one kind.
@@ -68,7 +68,7 @@ func (m *Machine) uncount(e *entry) bool {
 	e.kind.uncounted++
 
 	for _, p := range e.replicaPeers {
-		e.kind.sums[p] -= summand(e.position, e.hash)
+		e.kind.sums[p] -= summand(e.idHash, e.hash)
 	}
 
 	return true
@@ -98,11 +98,11 @@ func (k *kind) noteEvicted(e *entry) {
 }
 
 // summand returns a variable's contribution to the sums. A variable in its empty state counts as absent.
-func summand(position, hash uint64) uint64 {
+func summand(idHash, hash uint64) uint64 {
 	if hash == 0 {
 		return 0
 	}
-	return mix(position, hash)
+	return mix(idHash, hash)
 }
 
 // hash returns the hash of a variable's state.
@@ -131,7 +131,7 @@ func (m *Machine) count(e *entry) {
 	e.kind.uncounted--
 
 	for _, p := range replicaPeers {
-		e.kind.sums[p] += summand(e.position, e.hash)
+		e.kind.sums[p] += summand(e.idHash, e.hash)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // totalsReply for kinds, sums and sumsReply for ranges of variables, and digests and answers for single variables.
 //
 // A novelty is the part of a delta that was new to a state, and a stream is the ordered sequence of them to one neighbour. A pass
-// is one anti-entropy comparison of all variables that this node shares with a neighbour. A variable's position is the hash of its
+// is one anti-entropy comparison of all variables that this node shares with a neighbour. A variable's id hash is the hash of its
 // kind and key. The trees follow Plumtree: a broadcast is a delta that travels along the tree of its root, the node where it
 // began, and an announcement is only its id. The replica peers of a variable are the neighbouring nodes that hold it too.
 
@@ -104,7 +104,7 @@ type totalsReply struct {
 	kinds []string `pb:"2,enc=c.appendKind,dec=c.decodeKind,type=KindSum"`
 }
 
-// sums asks to compare ranges of positions, of one kind or, for "", of all. Range i holds the positions p with p>>shift == lo>>shift + i,
+// sums asks to compare ranges of id hashes, of one kind or, for "", of all. Range i holds the id hashes h with h>>shift == lo>>shift + i,
 // the first one only from lo on.
 //
 //pb:options check=.check
@@ -116,14 +116,14 @@ type sums struct {
 	sums  []uint64 `pb:"4,put=appendSums,add=addSums,type=fixed64"` // packed
 }
 
-// last returns the last position that the request covers. The decoder has checked that there is one.
+// last returns the last id hash that the request covers. The decoder has checked that there is one.
 func (s *sums) last() uint64 { return s.rangeEnd(len(s.sums) - 1) }
 
 func (s *sums) rangeEnd(i int) uint64 {
 	return (s.lo>>s.shift+uint64(i))<<s.shift | (1<<s.shift - 1)
 }
 
-// sumsReply answers sums: all positions from the requested lo to last were compared, and differ at most within the listed segments.
+// sumsReply answers sums: all id hashes from the requested lo to last were compared, and differ at most within the listed segments.
 //
 //pb:options order=1-2,4
 type sumsReply struct {
@@ -133,7 +133,7 @@ type sumsReply struct {
 	stalled  bool      `pb:"4"` // the sender's stream has timed out; older builds do not set it
 }
 
-// segment lists all variables that the sender holds at the positions lo to last.
+// segment lists all variables that the sender holds with id hashes from lo to last.
 type segment struct {
 	lo      uint64    `pb:"1,fixed"`
 	last    uint64    `pb:"2,fixed"`

@@ -13,16 +13,16 @@ import (
 // advancePass, which sends one request at a time, and repeats it until it is answered:
 //
 //  1. askTotals finds the kinds that differ (kinds.go). Its answer sets pass.kindsAnswered, and fills pass.todo.
-//  2. For each of those kinds, compare sends sums of hashes over the next ranges of positions, from pass.cursor on.
+//  2. For each of those kinds, compare sends sums of hashes over the next ranges of id hashes, from pass.cursor on.
 //  3. The neighbour lists its keys and hashes in the ranges that differ, one segment for each (onSums). It may stop early, and
-//     reports the position that it has reached.
+//     reports the id hash that it has reached.
 //  4. onSumsReply marks the variables that differ as dirty, and moves the cursor. After the last kind it sets pass.allCompared.
 //  5. repair.go repairs the dirty variables, and then calls finishPass.
 //
 // While they sum a range, both sides also add its variables to their kind's sums (Machine.count). That makes those sums valid
 // again for step 1.
 //
-// A variable's position is the hash of its kind and key, and a bucket holds the variables of one range of positions. A variable is
+// A variable's id hash is the hash of its kind and key, and a bucket holds the variables of one range of id hashes. A variable is
 // unloaded while only its key and hash are in memory. A stream is the ordered sequence of frames to one neighbour, and a broadcast
 // is a delta that is forwarded along a tree.
 
@@ -35,7 +35,7 @@ const (
 	passGrace = 4
 )
 
-// pass is this side's progress through the space of positions.
+// pass is this side's progress through the space of id hashes.
 type pass struct {
 	wanted       bool          // a pass should begin at pass.at
 	at           time.Duration // when a wanted pass begins, or when a running pass may make its next comparison
@@ -50,9 +50,9 @@ type pass struct {
 	unknown       []string // the kinds whose sums this side does not know
 	todo          []string // kinds that are not compared yet; the first is in progress. "" stands for all together
 	allCompared   bool     // everything is compared, and repairs are in progress
-	cursor        uint64   // the positions below it have been compared, in the first kind of todo
+	cursor        uint64   // the id hashes below it have been compared, in the first kind of todo
 	request       uint64   // the id of the unanswered comparison, or 0
-	last          uint64   // the last position that the comparison covers
+	last          uint64   // the last id hash that the comparison covers
 	sentAt        time.Duration
 	wait          time.Duration
 }
@@ -148,17 +148,17 @@ func (m *Machine) sum(p *peer, x *index, b bucket) (sum uint64) {
 	for _, e := range b.entries {
 		m.count(e)
 		if m.shares(e, p) {
-			sum += summand(e.position, e.hash)
+			sum += summand(e.idHash, e.hash)
 		}
 	}
 
 	if len(b.unloaded) > 0 {
-		m.countUnloaded(x.unloadedKind, x.bucket(b.unloaded.first().position))
+		m.countUnloaded(x.unloadedKind, x.bucket(b.unloaded.first().idHash))
 	}
 
 	for r := range b.unloaded.all {
 		if m.cfg.Shares(x.unloadedKind.id(r), p.id) {
-			sum += summand(r.position, r.hash)
+			sum += summand(r.idHash, r.hash)
 		}
 	}
 

@@ -95,7 +95,7 @@ func TestSimulated(t *testing.T) {
 
 	small := Config{Window: 2000, MaxMessage: 500, MaxPage: 300, MaxDelta: 1 << 16}
 	byKey := func(key wire.ID, peer machine.NodeID) bool { // two of three hold each
-		return uint64(peer)%3 != position(key)%3
+		return uint64(peer)%3 != idHash(key)%3
 	}
 	placed := small
 	placed.Shares = byKey

@@ -43,7 +43,7 @@ type peer struct {
 	treeControl     treeControl // what the next Tick sends it
 	announced       uint64      // the entries of Machine.announcements below this number are already in its stream
 
-	logProgress logProgress // the position that it has reported in the common log, which all nodes apply
+	logProgress logProgress // the position that it has reported in the replicated log, which all nodes apply
 	reportedPos uint64      // the position in that log that this node has last reported to it
 
 	// The stream to it: window holds the frames base to next-1, of which those below sent have been sent.
@@ -292,7 +292,7 @@ func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 }
 
 func (m *Machine) onAck(p *peer, a *ack) {
-	// Acknowledgements may be reordered, and carry the position in the common log only when it has changed.
+	// Acknowledgements may be reordered, and carry the position in the replicated log only when it has changed.
 	if a.pos > p.logProgress.pos {
 		p.logProgress = a.logProgress
 	}

@@ -290,7 +290,7 @@ func TestAPayloadThatIsNotSharedHoldsNothingUp(t *testing.T) {
 
 	a := newPairOf(t, Config{Shares: func(wire.ID, machine.NodeID) bool { return false }}).a
 	f := frame{key: key(1), delta: newSet().add(dot{1, 1}, "x"), broadcast: &broadcast{root: 7}}
-	a.step(announcing(1, broadcastID(position(f.key), f.delta)))
+	a.step(announcing(1, broadcastID(idHash(f.key), f.delta)))
 	a.step(Received{From: 2, Incarnation: 1, Message: message{to: 1, treeControl: &treeControl{graftAnswers: []frame{f}}}.bytes()})
 	require.EqualValues(t, 2, a.m.peers[2].durable)
 	require.Zero(t, a.m.Len())

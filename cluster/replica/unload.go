@@ -23,18 +23,18 @@ import (
 // A record keeps no list of replica peers, so addUnloaded asks Config.Shares again. Within one generation that gives the
 // neighbours that replicaPeersOf returned to Rest.
 //
-// A variable's position is the hash of its kind and key, and a bucket holds one range of positions. The replica peers of a
+// A variable's id hash is the hash of its kind and key, and a bucket holds one range of id hashes. The replica peers of a
 // variable are the neighbouring nodes that hold it too. k.sums has a sum of state hashes for each neighbour, and k.generation
 // changes when the placement of the variables does (kinds.go).
 
 // unloaded is the record of a variable whose object is unloaded.
 type unloaded struct {
-	position uint64
-	hash     uint64
-	key      []byte // valid until its bucket changes
+	idHash uint64
+	hash   uint64
+	key    []byte // valid until its bucket changes
 }
 
-// unloadedList packs the records of a bucket's unloaded variables into one slice: position, hash, the length of the key, and the
+// unloadedList packs the records of a bucket's unloaded variables into one slice: idHash, hash, the length of the key, and the
 // key. A million keys that were allocated one by one would pin the pages of the heap that their variables have freed.
 type unloadedList []byte
 
@@ -45,7 +45,7 @@ func (r unloaded) append(b unloadedList) unloadedList {
 	if b == nil { // growing would leave holes in the heap
 		b = make(unloadedList, 0, (bucketSize+2)*(unloadedHeaderSize+min(len(r.key), 64)))
 	}
-	b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, r.position), r.hash)
+	b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, r.idHash), r.hash)
 	return append(binary.LittleEndian.AppendUint32(b, uint32(len(r.key))), r.key...)
 }
 
@@ -108,17 +108,17 @@ func (m *Machine) Rest(key wire.ID) bool {
 		return true
 	}
 
-	r := unloaded{e.position, e.hash, []byte(key.Key())}
+	r := unloaded{e.idHash, e.hash, []byte(key.Key())}
 	k, replicaPeers := e.kind, m.replicaPeersOf(e)
 
 	// evict takes the entry out of k.sums, k.uncounted and k.index.len. The record then goes in as counted, so the rest of its
 	// bucket must be counted first.
 	m.evict(e)
-	b := k.index.bucket(r.position)
+	b := k.index.bucket(r.idHash)
 	m.countUnloaded(k, b)
 
 	for _, p := range replicaPeers {
-		k.sums[p] += summand(r.position, r.hash)
+		k.sums[p] += summand(r.idHash, r.hash)
 	}
 
 	b.unloaded = r.append(b.unloaded)
@@ -145,7 +145,7 @@ func (m *Machine) isQuiescent(e *entry) bool {
 
 func (m *Machine) isUnloaded(key wire.ID) (found bool) {
 	if k := m.kinds[key.Kind()]; k != nil {
-		_, found = k.index.bucket(position(key)).unloaded.find(key.Key())
+		_, found = k.index.bucket(idHash(key)).unloaded.find(key.Key())
 	}
 	return found
 }
@@ -161,14 +161,14 @@ func (m *Machine) existingEntry(key wire.ID, onBehalfOf machine.NodeID) *entry {
 
 // dropUnloaded removes the record of an unloaded variable, if there is one.
 func (m *Machine) dropUnloaded(k *kind, key wire.ID) {
-	b := k.index.bucket(position(key))
+	b := k.index.bucket(idHash(key))
 	r, found := b.unloaded.find(key.Key())
 	if !found {
 		return
 	}
 
 	if b.counted == k.generation {
-		m.addUnloaded(k, r, -summand(r.position, r.hash))
+		m.addUnloaded(k, r, -summand(r.idHash, r.hash))
 	} else {
 		k.uncounted--
 	}
@@ -186,7 +186,7 @@ func (m *Machine) countUnloaded(k *kind, b *bucket) {
 	b.counted = k.generation
 	for r := range b.unloaded.all {
 		k.uncounted--
-		m.addUnloaded(k, r, summand(r.position, r.hash))
+		m.addUnloaded(k, r, summand(r.idHash, r.hash))
 	}
 }
 

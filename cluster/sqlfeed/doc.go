@@ -51,7 +51,7 @@ package main
 //
 //   - The feed (cluster.Feed) yields batches of the changes that the cluster has committed. A feeder is one process of sqlfeed.
 //   - A position records how far a feed has been read. The table feed stores it in the same transaction as the rows.
-//   - An update applies batches until a batch has a position. A copy reads all data of a kind again, instead of its changes.
+//   - An update applies batches until a batch has a position. A full copy reads all data of a kind again, instead of its changes.
 //   - A kind is a grain type or a saga. A state is one stored field of a grain.
 //   - Each change replaces one part of a grain: a state, some consecutive events of a journal, or all its reminders and durable
 //     calls. The column "place" (cluster.Change.Place) has the number of that part, and "item" the index of a record within it.

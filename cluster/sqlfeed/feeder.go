@@ -57,8 +57,8 @@ const (
 	retryDelay = time.Second
 	// copyRetryTimeout is how long an update that is under way waits for unreachable silos before it is abandoned.
 	copyRetryTimeout = 2 * time.Minute
-	// maxCopies is how many times one update may copy a kind. Each copy leaves deleted rows that PostgreSQL's VACUUM cannot
-	// reclaim until the update ends.
+	// maxCopies is how many times one update may make a full copy of a kind. Each copy leaves deleted rows that PostgreSQL's
+	// VACUUM cannot reclaim until the update ends.
 	maxCopies = 2
 	// These are the intervals between progress messages: within one update, and between updates.
 	copyLogInterval, idleLogInterval = 5 * time.Second, time.Minute

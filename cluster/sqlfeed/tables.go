@@ -14,7 +14,7 @@ import (
 // This file has the SQL for the two tables. The table "feed" has one row, with the position, and the table "records" has one row
 // for each record. An update (feeder.go) calls lock, apply for each batch, and savePosition, all within one transact.
 
-// tables manages the tables of one schema. Their columns do not depend on the application, so a copy never blocks a report.
+// tables manages the tables of one schema. Their columns do not depend on the application, so a full copy never blocks a report.
 type tables struct {
 	conn      *pgx.Conn
 	schema    string
@@ -121,7 +121,7 @@ func (t *tables) clear(ctx context.Context) error {
 
 // deletePartsSQL deletes the rows that some changes replace, by their columns kind, key and place (cluster.Change.Place). It is
 // written so that PostgreSQL finds them through the index, regardless of the statistics, which know nothing about an uncommitted
-// copy.
+// full copy of a kind.
 const deletePartsSQL = `DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 	SELECT found.ctid FROM unnest($1::text[], $2::text[], $3::bigint[]) AS c (kind, key, place),
 	LATERAL (SELECT ctid FROM %[1]s r WHERE (r.kind, r.key, r.place) = (c.kind, c.key, c.place) OFFSET 0) found))`
@@ -176,7 +176,7 @@ func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
 		return err
 	}
 
-	slices.Reverse(rows) // a copy then fills the index in order
+	slices.Reverse(rows) // a full copy then fills the index in order
 	return t.insert(ctx, rows)
 }
 

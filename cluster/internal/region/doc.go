@@ -12,7 +12,7 @@
 //   - A state transfer, or transfer for short, sends the states of all global variables, in chunks (commit.Import.Piece), to a
 //     region that needs entries which have left the sender's log. The receiver's ledger stages the chunks (commit.Region.Stage)
 //     until it has all of them.
-//   - A refusal is a commit.LinkError. It pauses the link, and is reported as the reason why nothing arrives.
+//   - A link error (commit.LinkError) pauses the link, and is reported as the reason why nothing arrives.
 //   - An origin is a region between two restores. It numbers its entries from 1. A vector has the last number of each origin.
 //   - A batch (commit.Import) is the content of a frame, and also the command that the receiver proposes. It has entries or one
 //     chunk. Has is the sender's vector. After lists the entries that the batch depends on: the ledger refuses the batch without
@@ -30,7 +30,7 @@
 // arrived, and the ledger is joining (merging) them. Until the join is complete, Serves is false, and no stream is opened. A
 // joining region (joining.go) is something else: a new or restored region that has not caught up yet.
 //
-// A link reacts to these causes of refusals:
+// A link reacts to these causes of link errors:
 //
 //   - LinkGap: something was lost, so the link retries soon.
 //   - LinkTrimmed: the sender's log lacks entries that the receiver needs.

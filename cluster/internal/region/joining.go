@@ -9,15 +9,15 @@ import (
 
 // This file decides when a new or restored region begins to serve its global variables. It waits up to AnswerTime for each other
 // region to answer. Once a region has answered, this region waits until it has the writes that the other one first reported, or
-// until the other one is removed. A refusal counts as an answer that has not reported any writes yet, so the wait continues until
+// until the other one is removed. A rejection counts as an answer that has not reported any writes yet, so the wait continues until
 // the other region admits this one.
 //
 // A region that already serves never stops for this reason. A region also sends while it waits, so two regions that wait for each
 // other do not deadlock.
 //
 // Global variables are those that regions share. A frame is one message from another region, and carries that region's version
-// vector (Has). A refusal is an error that the other region sends instead. Of a link's Status, Heard means that a frame has
-// arrived, and Answered that a frame, a refusal or an announcement has. The host is the silo's code that does the I/O.
+// vector (Has). A region that rejects this one sends a link error instead. Of a link's Status, Heard means that a frame has
+// arrived, and Answered that a frame, a rejection or an announcement has. The host is the silo's code that does the I/O.
 
 // AnswerTime is how long a new or restored region waits for the first answer of another region.
 const AnswerTime = 5 * time.Second
@@ -41,7 +41,7 @@ type Joining struct {
 // Answer is the first response of another region to a joining region.
 type Answer struct {
 	Region string `json:"region"`
-	// Told reports whether a frame has arrived, and Has is that frame's vector. Until then there was only a refusal or an
+	// Told reports whether a frame has arrived, and Has is that frame's vector. Until then there was only a rejection or an
 	// [Announcement].
 	Told bool          `json:"told,omitempty"`
 	Has  commit.Vector `json:"has,omitempty"`
@@ -70,7 +70,7 @@ func (rec Record) Unconfirmed(r *commit.Region) bool {
 	return j != nil && j.Serves
 }
 
-// Awaited names the regions that have refused a joining region, or have reported writes that it lacks.
+// Awaited names the regions that have rejected a joining region, or have reported writes that it lacks.
 func (rec Record) Awaited(r *commit.Region) (names []string) {
 	if j := rec.joining(r); j != nil {
 		for _, a := range j.Answers {

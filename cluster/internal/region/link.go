@@ -18,8 +18,8 @@ import (
 // vector of entries. Has is the vector of what a region has applied. A frame carries a batch (commit.Import) of entries, or one
 // chunk of a state transfer. A state transfer sends the states of all global variables in chunks (Piece), in the order of their
 // tags (the hashes of their names). The ledger stages the chunks (Region.Stage). Once it has all of them (Stage.Whole), it merges
-// them, and Region.Serves is false meanwhile. A repair is a state transfer that fetches lost data (repair.go). A refusal is a
-// commit.LinkError, and pauses the link. Its cause LinkGap means that a message was lost, LinkTrimmed that the sender's log lacks
+// them, and Region.Serves is false meanwhile. A repair is a state transfer that fetches lost data (repair.go). A link error
+// (commit.LinkError) pauses the link. Its cause LinkGap means that a message was lost, LinkTrimmed that the sender's log lacks
 // needed entries, and LinkStranger that the other end is not the expected region.
 
 const (
@@ -66,7 +66,7 @@ type link struct {
 	lag           lag
 	repair        repairState
 
-	answered       bool // the other region has refused this one, or has announced or sent a frame
+	answered       bool // the other region has rejected this one, or has announced or sent a frame
 	gotAnyFrame    bool // a frame has arrived from the other region
 	streamGotFrame bool // a frame has arrived in the latest stream
 	// interruptions counts the transfer streams that ended before the last chunk, while the transfer was at the tag
@@ -178,8 +178,8 @@ func (l *link) handleClosed(err error) {
 		l.interruptions++
 	}
 
-	if refusal, ok := errors.AsType[*commit.LinkError](err); ok {
-		l.stop(refusal)
+	if linkErr, ok := errors.AsType[*commit.LinkError](err); ok {
+		l.stop(linkErr)
 	} else if err == nil {
 		l.stop(commit.LinkUnreachable.Errorf("region %q has ended the stream", l.name))
 	} else {
@@ -275,7 +275,7 @@ func (l *link) truncateAtUnsupported(batch *commit.Import) *commit.LinkError {
 	return nil
 }
 
-// check returns a refusal if this region's build cannot store one of the changes.
+// check returns a link error if this region's build cannot store one of the changes.
 func (l *link) check(changes []commit.GlobalChange) *commit.LinkError {
 	m := l.parent
 	for _, c := range changes {
@@ -375,20 +375,20 @@ func (l *link) isWorthProposing(batch commit.Import) bool {
 }
 
 // handleApplied handles the result of the link's proposal.
-func (l *link) handleApplied(refusal *commit.LinkError) {
+func (l *link) handleApplied(linkErr *commit.LinkError) {
 	l.proposalID = 0
-	if refusal == nil {
+	if linkErr == nil {
 		l.repair.done = max(l.repair.done, l.repair.proposed)
-	} else if l.repair.requested && refusal.Cause == commit.LinkTrimmed { // the transfer would begin again
+	} else if l.repair.requested && linkErr.Cause == commit.LinkTrimmed { // the transfer would begin again
 		l.repair.notBefore = l.parent.now + repairDelay
 	}
 
 	switch {
-	case refusal != nil:
+	case linkErr != nil:
 		faults.Probe("regions/import-refused")
 		l.queue = nil
 		l.queuedBytes = 0
-		l.stop(refusal)
+		l.stop(linkErr)
 	case l.isTransfer && l.parent.region.Stage.Whole:
 		l.needsTransfer = false
 		l.missing = 0

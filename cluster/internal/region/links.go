@@ -200,19 +200,19 @@ func (m *Links) find(match func(*link) bool) *link {
 }
 
 func (m *Links) handleApplied(a Applied) {
-	refusal := refusalOf(a)
+	linkErr := proposalError(a)
 	if a.Ticket == m.tidyProposalID {
 		m.tidyProposalID = 0
-		if refusal != nil {
+		if linkErr != nil {
 			m.tidyAt = m.now + retryDelay
 		}
 	} else if l := m.find(func(l *link) bool { return l.proposalID == a.Ticket }); l != nil {
-		l.handleApplied(refusal)
+		l.handleApplied(linkErr)
 	}
 }
 
-// refusalOf returns the reason why a proposal was not fully accepted, or nil.
-func refusalOf(a Applied) *commit.LinkError {
+// proposalError returns the reason why a proposal was not fully accepted, or nil.
+func proposalError(a Applied) *commit.LinkError {
 	var results []commit.Result
 	if a.Err == nil {
 		results, a.Err = commit.DecodeResults(a.Result)
@@ -223,8 +223,8 @@ func refusalOf(a Applied) *commit.LinkError {
 	}
 
 	for _, r := range results {
-		if refusal := commit.LinkErrorOf(r); refusal != nil {
-			return refusal
+		if linkErr := commit.LinkErrorOf(r); linkErr != nil {
+			return linkErr
 		}
 	}
 

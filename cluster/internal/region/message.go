@@ -39,11 +39,11 @@ type request struct {
 	staged commit.Transfer `pb:"5"`
 }
 
-// frame is one message of a stream. A frame with a refusal is the last.
+// frame is one message of a stream. A frame with a link error (the field refusal) is the last.
 //
 //pb:options append=*body decode=decodeFrame
 type frame struct {
-	// batch is zero in a frame with a refusal, unless its cause is commit.LinkTrimmed.
+	// batch is zero in a frame with a link error, unless its cause is commit.LinkTrimmed.
 	batch   commit.Import     `pb:"1,enc=appendImport,dec=commit.DecodeImport,type=commit.Import"`
 	refusal *commit.LinkError `pb:"2,once"`
 	// missing counts the entries that the receiver lacks and that have left the sender's log.

@@ -237,7 +237,7 @@ func (p Repair) incidents() uint64 { return p.Losses + p.Outages }
 // empty.
 func (p Repair) Overlooks(f Facts) bool { return p.review(&f).incidents() != p.incidents() }
 
-// checkMaySendStates returns a refusal if the region must not send its states to the receiver. After a loss, a region withholds
+// checkMaySendStates returns a link error if the region must not send its states to the receiver. After a loss, a region withholds
 // its states for as long as a third region can repair it without needing those states, so two regions never wait for each other.
 // Withholding spares the receiver a repair. Also, a receiver of release 0.4 would never learn what the states lack.
 func (p Repair) checkMaySendStates(r *commit.Region, receiver string, forRepair bool) error {

@@ -23,8 +23,7 @@ import (
 // An entry is the changes that one transaction has made to global variables (those that regions share). A vector is a version
 // vector of entries. Has is the vector of what a region has applied, and Trimmed that of the entries which have left its log. A
 // transfer (state transfer) sends states instead of entries, in chunks (commit.Piece). A tag is a hash of a variable's name. To
-// join states is to merge them. A refusal is a commit.LinkError. Its cause LinkStranger means that one end is not the expected
-// region.
+// join states is to merge them. A link error with the cause LinkStranger means that one end is not the expected region.
 
 const (
 	// heartbeat is the longest time between two frames of entries.
@@ -71,9 +70,9 @@ func Serve(s Sender, requestBytes []byte) error {
 	s.FrameBytes, s.Page = min(cmp.Or(s.FrameBytes, defaultFrameBytes), commit.MaxGlobalBytes/2), cmp.Or(s.Page, defaultPage)
 	a := &outgoingStream{Sender: s}
 	err := a.serve(requestBytes)
-	if refusal, ok := errors.AsType[*commit.LinkError](err); ok {
-		a.refusalFrame.refusal = refusal
-		return cmp.Or(s.Host.Send(a.refusalFrame.body(nil)), err)
+	if linkErr, ok := errors.AsType[*commit.LinkError](err); ok {
+		a.errorFrame.refusal = linkErr
+		return cmp.Or(s.Host.Send(a.errorFrame.body(nil)), err)
 	}
 
 	return err
@@ -83,8 +82,8 @@ func Serve(s Sender, requestBytes []byte) error {
 type outgoingStream struct {
 	Sender
 	request
-	refusalFrame frame  // the frame that is sent with a refusal
-	record       Record // as of the start of the stream, or of its last frame without entries
+	errorFrame frame  // the frame that is sent with a link error
+	record     Record // as of the start of the stream, or of its last frame without entries
 
 	// These fields are for a state transfer.
 	transfer commit.Transfer
@@ -104,7 +103,7 @@ func (a *outgoingStream) serve(b []byte) (err error) {
 	}
 
 	switch local := a.Ledger.Region(); {
-	case !local.Founded: // not a refusal, because a refusal would make a new region wait
+	case !local.Founded: // LinkUnreachable, because a rejection such as LinkStranger would make a new region wait
 		return commit.LinkUnreachable.Errorf("the cluster at the address of region %q is not a region yet. "+
 			"It becomes one when all its silos have a global variable", a.to)
 	case local.ID.Name != a.to:
@@ -123,7 +122,7 @@ func (a *outgoingStream) serve(b []byte) (err error) {
 
 	if isTrimmed(err) {
 		region := a.Ledger.Region()
-		a.refusalFrame = frame{batch: batch, missing: sentVector.Lacks(region.Trimmed())}
+		a.errorFrame = frame{batch: batch, missing: sentVector.Lacks(region.Trimmed())}
 		return err
 	}
 
@@ -194,8 +193,8 @@ func (a *outgoingStream) send(batch commit.Import) error {
 }
 
 func isTrimmed(err error) bool {
-	refusal, ok := errors.AsType[*commit.LinkError](err)
-	return ok && refusal.Cause == commit.LinkTrimmed
+	linkErr, ok := errors.AsType[*commit.LinkError](err)
+	return ok && linkErr.Cause == commit.LinkTrimmed
 }
 
 // sendEntries sends a batch. If the batch is empty and no heartbeat is due, it waits instead. It returns the time at which the

@@ -25,7 +25,7 @@ type Status struct {
 	// frame.
 	Heard bool
 	Has   commit.Vector
-	// Answered is like Heard, but a refusal or the announcement of a frame counts too.
+	// Answered is like Heard, but a rejection by that region or the announcement of a frame counts too.
 	Answered bool
 	// Repaired is the last value of [Repair.Losses], which counts this region's losses of data, for which the ledger has accepted
 	// all states of the region. It may still be joining them.

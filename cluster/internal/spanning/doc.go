@@ -9,10 +9,10 @@
 //   - A record is one message of the package's user, with a byte for its kind. A channel splits the records into segments, and a
 //     frame carries one segment with acknowledgements (channel.go).
 //   - An epoch identifies one end of a channel. A node begins a new epoch to reset a link at both ends.
-//   - A position is a node's root and depth, as it advertises them to a neighbour (tree.go).
+//   - A route advertisement tells a neighbour the sender's root and depth (tree.go).
 //   - Each frame carries the epochs of both ends. A frame from an earlier epoch is dropped. A frame from a later epoch resets the
 //     link.
-//   - A [Link] has the position that this node has last advertised to the neighbour, and the neighbour's own position.
+//   - A [Link] has the last advertisement in each direction.
 //   - A batch and a digest are records of the users: changes of state, and a summary by which two nodes compare their states.
 //   - A depth penalty (Net.Toll) is extra hops that a node adds to its depth, so that fewer nodes choose it as their parent.
 package spanning

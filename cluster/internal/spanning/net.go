@@ -9,9 +9,9 @@ import (
 )
 
 // This file has a node's links to all its neighbours. Each link has a channel (channel.go) and the user's own state. Net passes the
-// records (messages) that arrive to the user, except for positions (a neighbour's root and depth), from which it builds the tree
-// (tree.go). After an error, or if a peer acknowledges too little, the link begins a new epoch (a numbered session of its channel),
-// and both ends discard their state for it.
+// records (messages) that arrive to the user, except for route advertisements (a neighbour's root and depth), from which it builds
+// the tree (tree.go). After an error, or if a peer acknowledges too little, the link begins a new epoch (a numbered session of its
+// channel), and both ends discard their state for it.
 
 var (
 	// ErrMalformed means that a neighbour has sent something that cannot be read.
@@ -20,7 +20,7 @@ var (
 	ErrTooLarge = errors.New("a batch or digest exceeds 64 MiB: divide the state among several variables")
 )
 
-// RecordPosition is the kind of the record with its sender's position in the tree. Greater kinds belong to the user of a [Net].
+// RecordPosition is the kind of the record that advertises its sender's root and depth. Greater kinds belong to the user of a [Net].
 const RecordPosition = 1
 
 // Link is what a node keeps for a neighbour. All of it is discarded when either side begins a new epoch.
@@ -28,7 +28,7 @@ type Link[S any] struct {
 	Peer  machine.NodeID
 	State S
 	channel
-	advertised, peerPosition position
+	advertised, peerAdvertised advertisement
 }
 
 // Open reports whether the peer has answered. Nothing may be written before.
@@ -125,16 +125,16 @@ func (n *Net[S]) Receive(from machine.NodeID, b []byte) *Link[S] {
 		return nil
 	}
 
-	positionChanged := order > 0
-	if positionChanged {
+	routeChanged := order > 0
+	if routeChanged {
 		n.reset(l, l.localEpoch, f.from)
 	}
 
 	records, err := l.receive(f, n.ticks)
 	for i := 0; i < len(records) && err == nil; i++ {
 		if kind, body := records[i][0], records[i][1:]; kind == RecordPosition {
-			positionChanged = true
-			l.peerPosition, err = decodePosition(body)
+			routeChanged = true
+			l.peerAdvertised, err = decodeAdvertisement(body)
 		} else {
 			err = n.Take(l, kind, body)
 		}
@@ -147,7 +147,7 @@ func (n *Net[S]) Receive(from machine.NodeID, b []byte) *Link[S] {
 		return nil
 	}
 
-	if positionChanged {
+	if routeChanged {
 		n.chooseParent()
 	}
 

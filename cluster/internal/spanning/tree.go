@@ -10,7 +10,7 @@ import (
 
 // This file builds the spanning tree. The node with the smallest name is the root. Each node advertises its root and depth to its
 // neighbours. As its parent it chooses the neighbour with the smallest root and the shortest path to that root. Net calls
-// chooseParent at each tick, and when a link or a neighbour's position changes.
+// chooseParent at each tick, and when a link or a neighbour's advertisement changes.
 
 const (
 	// maxDepth bounds how long advertisements of a dead root can circulate (count to infinity). Nodes that are further from the
@@ -24,14 +24,14 @@ const (
 	depthPenaltyStep = 4
 )
 
-// position is what a node advertises to a neighbour about where it is in the tree. The zero position means "not advertised yet".
-type position struct {
+// advertisement tells a neighbour where a node is in the tree. The zero value means "not advertised yet".
+type advertisement struct {
 	root  machine.NodeID
 	depth uint64
 	child bool // the neighbour is its parent
 }
 
-func (p position) append(b []byte) []byte {
+func (p advertisement) append(b []byte) []byte {
 	depth := p.depth << 1
 	if p.child {
 		depth++
@@ -39,17 +39,17 @@ func (p position) append(b []byte) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(p.root)), depth)
 }
 
-func decodePosition(b []byte) (position, error) {
+func decodeAdvertisement(b []byte) (advertisement, error) {
 	r := reader{b: b}
 	root, depth := r.uint(), r.uint()
 	if r.bad || len(r.b) > 0 || root == 0 || depth>>1 > maxDepth {
-		return position{}, fmt.Errorf("%w: no position in a tree", ErrMalformed)
+		return advertisement{}, fmt.Errorf("%w: no position in a tree", ErrMalformed)
 	}
 
-	return position{machine.NodeID(root), depth >> 1, depth&1 == 1}, nil
+	return advertisement{machine.NodeID(root), depth >> 1, depth&1 == 1}, nil
 }
 
-// tree is a node's own position.
+// tree is a node's own route to the root.
 //
 // A neighbour that is deeper than this node has ever been may be its descendant, whose path to the root leads through this node.
 // Choosing such a parent would close a loop, which would keep a dead root alive. So the node gives up the root instead, and
@@ -66,10 +66,10 @@ type lostRoot struct {
 	minDepth, until uint64
 }
 
-// feasible reports whether the neighbour at p may be the parent. It must have advertised its position, must not be this node's
-// child, and must be no deeper than this node's minDepth under the same root. The minDepth of a lost root still applies for
-// holdTicks.
-func (t *tree) feasible(p position) bool {
+// feasible reports whether the neighbour that has advertised p may be the parent. The advertisement must not be zero. The
+// neighbour must not be this node's child, and must be no deeper than this node's minDepth under the same root. The minDepth of a
+// lost root still applies for holdTicks.
+func (t *tree) feasible(p advertisement) bool {
 	if p.root == 0 || p.child || p.depth >= maxDepth || p.root == t.root && p.depth > t.minDepth {
 		return false
 	}
@@ -85,12 +85,12 @@ func (n *Net[S]) Root() machine.NodeID { return n.tree.root }
 
 // InTree reports whether one end of a link is the parent of the other.
 func (n *Net[S]) InTree(l *Link[S]) bool {
-	return l.peerPosition.root != 0 && (l.Peer == n.tree.parent || l.peerPosition.child)
+	return l.peerAdvertised.root != 0 && (l.Peer == n.tree.parent || l.peerAdvertised.child)
 }
 
 // Apart reports whether the ends of a link name different roots.
 func (n *Net[S]) Apart(l *Link[S]) bool {
-	return l.peerPosition.root != 0 && l.peerPosition.root != n.tree.root
+	return l.peerAdvertised.root != 0 && l.peerAdvertised.root != n.tree.root
 }
 
 // Parent returns the link to the parent, or nil.
@@ -104,7 +104,7 @@ func (n *Net[S]) Parent() *Link[S] {
 // Children counts the neighbours whose parent this node is.
 func (n *Net[S]) Children() (count uint64) {
 	for _, l := range n.links {
-		if l.peerPosition.child {
+		if l.peerAdvertised.child {
 			count++
 		}
 	}
@@ -115,7 +115,7 @@ func (n *Net[S]) Children() (count uint64) {
 // AsNear reports whether a neighbour is as near to the root as the parent.
 func (n *Net[S]) AsNear(l *Link[S]) bool {
 	parent := n.Parent()
-	return parent != nil && l.peerPosition == parent.peerPosition
+	return parent != nil && l.peerAdvertised == parent.peerAdvertised
 }
 
 // Prefer makes a neighbour the parent, unless another one is nearer to the root.
@@ -135,7 +135,7 @@ func (n *Net[S]) chooseParent() {
 	parent := machine.NodeID(0)
 	depth := uint64(0)
 	for _, l := range n.links {
-		p := l.peerPosition
+		p := l.peerAdvertised
 
 		// Of equally near neighbours, the current parent stays.
 		nearer := p.depth+1 < depth || p.depth+1 == depth && l.Peer == t.parent
@@ -163,7 +163,7 @@ func (n *Net[S]) chooseParent() {
 	t.depth = depth
 
 	for _, l := range n.links {
-		if p := (position{root, depth, l.Peer == parent}); p != l.advertised && l.Open() {
+		if p := (advertisement{root, depth, l.Peer == parent}); p != l.advertised && l.Open() {
 			l.advertised = p
 			l.Write(RecordPosition, p.append(nil), 0)
 			n.Flush(l)

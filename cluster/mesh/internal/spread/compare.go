@@ -26,13 +26,13 @@ const (
 )
 
 // pendingAnswer is an answer that is computed only when its link has capacity. It is either the part of a variable that a digest
-// lacks, or an echo (the marker that checks whether a node has caught up: see route.go), which must not overtake the answers before
+// lacks, or a barrier marker (which checks whether a node has caught up: see route.go), which must not overtake the answers before
 // it.
 type pendingAnswer struct {
 	id     wire.ID
 	digest []byte
 	chunks [][]byte // the chunks that are still to be sent; nil until they are computed
-	echo   *message
+	marker *message
 }
 
 func hashOf(id wire.ID, seed uint64) uint64 {
@@ -110,9 +110,9 @@ func (m *Machine) sendPending(l *link) {
 	deltas := batch{link: l, kind: recordDeltas}
 	for len(n.pending) > 0 && l.Backlog() < chunkSize {
 		answer := &n.pending[0]
-		if answer.echo != nil {
+		if answer.marker != nil {
 			deltas.flush()
-			write(l, recordEcho, *answer.echo)
+			write(l, recordMarker, *answer.marker)
 		} else if answer.chunks == nil {
 			answer.chunks = m.missingChunks(n, answer.id, answer.digest)
 		}

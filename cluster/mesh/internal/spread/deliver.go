@@ -12,15 +12,15 @@ import (
 
 // This file makes sure that no write is lost when a node stops holding or forwarding a variable. A node holds the variables that it
 // wants for itself (its interest), and forwards those that nodes on both sides of it want. When that ends, it delivers the
-// variable: it keeps the state in Machine.undelivered, and transfers it in messages called parts. At each tick, sendParts sends the
-// parts that are due towards a node that wants the variable. That node joins the part (handlePart), and its host (mesh.Node) stores
-// it and calls Confirm. The receipt returns along the part's path (handleReceipt). The first part is empty, and only asks for a
-// hash. If the hashes differ, the state follows chunk by chunk.
+// variable: it keeps the state in Machine.undelivered, and transfers it in chunks. At each tick, sendChunks sends the
+// chunks that are due towards a node that wants the variable. That node joins the chunk (handleChunk), and its host (mesh.Node) stores
+// it and calls Confirm. The receipt returns along the chunk's path (handleReceipt). The first chunk is empty, and only asks for
+// a hash. If the hashes differ, the state follows chunk by chunk.
 
 const (
-	// A part without a receipt is resent with exponential backoff, between these numbers of ticks.
+	// A chunk without a receipt is resent with exponential backoff, between these numbers of ticks.
 	minRetryTicks, maxRetryTicks = 32, 512
-	// No part is written to a link whose backlog has reached this many bytes. Parts that this node relays have a higher limit
+	// No chunk is written to a link whose backlog has reached this many bytes. Chunks that this node relays have a higher limit
 	// than its own.
 	maxSendBacklog, maxRelayBacklog = 2 * chunkSize, 4 * chunkSize
 	// persistTicks is how many ticks a forwarded variable waits for a receipt before it is stored.
@@ -34,12 +34,12 @@ type outgoing struct {
 	state  wire.Object
 	chunks [][]byte // the chunks without a receipt; nil while the node only asks for a hash
 
-	partID          uint64 // identifies the part in flight; 0 before it is sent
-	due, retryTicks uint64 // the tick at which the part is resent, and the current backoff in ticks
+	chunkID         uint64 // identifies the chunk in flight; 0 before it is sent
+	due, retryTicks uint64 // the tick at which the chunk is resent, and the current backoff in ticks
 	persistAt       uint64 // the tick at which the host is to store it; 0 if that is done or not needed
 }
 
-// A Receipt confirms that this node has received a part that another node has delivered. See [Machine.Confirm].
+// A Receipt confirms that this node has received a chunk that another node has delivered. See [Machine.Confirm].
 type Receipt struct{ answer delivery }
 
 // Deliver keeps the state of a variable outside the interest, until nodes that want it have stored all of it.
@@ -210,22 +210,22 @@ func (m *Machine) linksWanting(id wire.ID, path []uint64) (links []*link) {
 	return links
 }
 
-// routePart sends a part one hop further, and reports whether it could. The link is chosen at random, so that a retry can avoid a
+// routeChunk sends a chunk one hop further, and reports whether it could. The link is chosen at random, so that a retry can avoid a
 // dead end.
-func (m *Machine) routePart(d delivery, maxBacklog int) bool {
+func (m *Machine) routeChunk(d delivery, maxBacklog int) bool {
 	links := slices.DeleteFunc(m.linksWanting(d.ID, d.Path), func(l *link) bool { return l.Backlog() >= maxBacklog })
 	if len(links) == 0 {
 		return false
 	}
 
 	d.Path = append(d.Path, uint64(m.cfg.Self))
-	links[m.cfg.Random()%uint64(len(links))].Write(recordPart, d.append(nil), 0)
+	links[m.cfg.Random()%uint64(len(links))].Write(recordChunk, d.append(nil), 0)
 	return true
 }
 
-// sendParts asks the host to store the forwarded variables that have waited too long, and sends the current part of each delivery
-// that is due. A resent part keeps its id, so the receipt for any of its copies counts.
-func (m *Machine) sendParts() {
+// sendChunks asks the host to store the forwarded variables that have waited too long, and sends the current chunk of each delivery
+// that is due. A resent chunk keeps its id, so the receipt for any of its copies counts.
+func (m *Machine) sendChunks() {
 	for _, p := range m.pendingDeliveries() {
 		if p.persistAt != 0 && p.persistAt <= m.ticks {
 			m.persist(p)
@@ -235,33 +235,33 @@ func (m *Machine) sendParts() {
 			continue
 		}
 
-		if p.partID == 0 {
-			p.partID = m.cfg.Random() | 1
+		if p.chunkID == 0 {
+			p.chunkID = m.cfg.Random() | 1
 		}
 
-		part := delivery{ID: p.id, Ticket: p.partID}
+		d := delivery{ID: p.id, Ticket: p.chunkID}
 		if p.chunks != nil {
-			part.Piece = p.chunks[0]
+			d.Piece = p.chunks[0]
 		}
 
-		if m.routePart(part, maxSendBacklog) {
+		if m.routeChunk(d, maxSendBacklog) {
 			p.retryTicks = min(max(minRetryTicks, 2*p.retryTicks), maxRetryTicks)
 			p.due = m.ticks + p.retryTicks
 		}
 	}
 }
 
-// handleDelivery handles a part or a receipt. It forwards those that are meant for another node.
+// handleDelivery handles a chunk or a receipt. It forwards those that are meant for another node.
 func (m *Machine) handleDelivery(l *link, kind byte, body []byte) error {
 	switch d, err := decodeDelivery(body); {
 	case err != nil:
 		return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
 	// Dropped: one of the two builds cannot read the kind.
 	case !l.State.compatibleKinds.Has(d.ID):
-	case kind == recordPart && m.interest.Has(d.ID) && !m.leaving:
-		m.handlePart(l, d)
-	case kind == recordPart: // for another node
-		m.routePart(d, maxRelayBacklog)
+	case kind == recordChunk && m.interest.Has(d.ID) && !m.leaving:
+		m.handleChunk(l, d)
+	case kind == recordChunk: // for another node
+		m.routeChunk(d, maxRelayBacklog)
 	case len(d.Path) > 0: // a receipt for another node
 		m.Confirm(Receipt{d})
 	default:
@@ -271,9 +271,9 @@ func (m *Machine) handleDelivery(l *link, kind byte, body []byte) error {
 	return nil
 }
 
-// handlePart joins a part that is meant for this node, which is responsible for those writes from now on. The host sends the
+// handleChunk joins a chunk that is meant for this node, which is responsible for those writes from now on. The host sends the
 // receipt when it has stored them.
-func (m *Machine) handlePart(l *link, d delivery) {
+func (m *Machine) handleChunk(l *link, d delivery) {
 	v := m.findOrNew(d.ID)
 
 	// The intermediate nodes have not joined the chunk, so its new part must be sent over the incoming link too.
@@ -301,12 +301,12 @@ func (m *Machine) Confirm(r Receipt) {
 }
 
 // handleReceipt advances a delivery of this node. Equal hashes end it, and so does the receipt for the last chunk. If the receipt
-// for the first, empty part has a different hash, the state is split into chunks, which sendParts sends one at a time.
+// for the first, empty chunk has a different hash, the state is split into chunks, which sendChunks sends one at a time.
 func (m *Machine) handleReceipt(l *link, d delivery) {
 	p := m.undelivered[d.ID]
 	switch {
-	// The receipt is for a part that is no longer in flight.
-	case p == nil || p.partID == 0 || p.partID != d.Ticket:
+	// The receipt is for a chunk that is no longer in flight.
+	case p == nil || p.chunkID == 0 || p.chunkID != d.Ticket:
 		return
 	case d.Hash == p.state.Hash():
 		p.chunks = nil
@@ -321,7 +321,7 @@ func (m *Machine) handleReceipt(l *link, d delivery) {
 		}
 	}
 
-	p.partID = 0
+	p.chunkID = 0
 	p.due = 0
 	p.retryTicks = 0
 

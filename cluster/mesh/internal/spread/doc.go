@@ -32,9 +32,9 @@
 // # Delivering
 //
 // A variable that leaves the interest may have writes that no other node has. The node keeps the variable's state, and sends
-// parts of it, one at a time, towards a node that wants it. When that node has stored a part, it returns a receipt with the hash
-// of its own state. The first part is empty, and equal hashes end the delivery. Intermediate nodes keep nothing: the sender
-// resends lost parts. A receiver that later drops the variable delivers it in turn, so some node is always responsible for each
+// chunks of it, one at a time, towards a node that wants it. When that node has stored a chunk, it returns a receipt with the hash
+// of its own state. The first chunk is empty, and equal hashes end the delivery. Intermediate nodes keep nothing: the sender
+// resends lost chunks. A receiver that later drops the variable delivers it in turn, so some node is always responsible for each
 // write.
 //
 // A node that ceases to forward a variable delivers it likewise, because the writers may have left. If that takes long, or the
@@ -72,9 +72,8 @@
 //   - A record is one message on a link's ordered channel (message.go). Frames carry the records.
 //   - A node that holds fewer kinds completely than the root adds a penalty, in hops, to the paths through it
 //     (spanning.Net.Toll). Its load is the number of its children.
-//   - A part is a record of a delivery. It has at most one chunk of a state, which is encoded as a delta.
-//   - A barrier is a request to catch up with the neighbours. An echo is the record that is sent back and forth for it
-//     (route.go).
+//   - A chunk of a state is encoded as a delta. A delivery sends one chunk per record.
+//   - A barrier is a request to catch up with the neighbours. Its marker is sent back and forth on each link (route.go).
 //   - A bucket holds the variables whose ids hash to one index. Its sum adds up a hash of the id and the state of each variable.
 //   - A replica id (crdt.Actor) identifies a writer. A dot is that id and a count, and identifies one write.
 //   - A forwarded variable is one that the node keeps only because the node lies between nodes that want it. A handover is the

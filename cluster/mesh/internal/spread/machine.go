@@ -22,7 +22,7 @@ import (
 //
 // A node's interest is the set of variables that it wants, and a novelty is the new part of a delta. A node holds a kind completely
 // if it holds all its keys. When it stops holding or forwarding a variable, it delivers the variable to a node that wants it. A
-// barrier is a request to catch up with the neighbours, and an echo is the record that is sent back and forth for it.
+// barrier is a request to catch up with the neighbours, for which a marker is sent back and forth on each link.
 
 // Kind is a variable or a family that the node's build has.
 type Kind struct {
@@ -103,7 +103,7 @@ type neighbour struct {
 
 	pending                         []pendingAnswer
 	packer, unpacker                spanning.Packer
-	echoedBarrier, confirmedBarrier uint64 // the last barrier whose echo was queued on the link; the last whose echo has ended
+	queuedBarrier, confirmedBarrier uint64 // the last barrier whose marker was queued on the link; the last whose final marker has arrived
 }
 
 // Machine is one node. After each call, the host takes its [Effects]. It is not safe for concurrent use.
@@ -205,8 +205,8 @@ func (m *Machine) Hurry() {
 func (m *Machine) advance() {
 	m.sendNovelties()
 	m.route()
-	m.sendParts()
-	m.sendEchoes()
+	m.sendChunks()
+	m.sendMarkers()
 }
 
 // push sends a link's pending records, without waiting for a tick.
@@ -251,7 +251,7 @@ func (m *Machine) queueStates(l *link) {
 }
 
 func (m *Machine) handleRecord(l *link, kind byte, body []byte) error {
-	if kind == recordPart || kind == recordReceipt {
+	if kind == recordChunk || kind == recordReceipt {
 		return m.handleDelivery(l, kind, body)
 	}
 	if kind > recordLoad { // a record kind from a later release
@@ -290,8 +290,8 @@ func (m *Machine) handleRecord(l *link, kind byte, body []byte) error {
 		}
 	case recordDeltas:
 		return m.handleDeltas(l, msg.Items)
-	case recordEcho:
-		m.handleEcho(l, msg)
+	case recordMarker:
+		m.handleMarker(l, msg)
 	}
 
 	return nil

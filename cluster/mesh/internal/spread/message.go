@@ -6,7 +6,7 @@ import (
 )
 
 // This file has the records that two neighbours exchange over a link. The pb tags and directives generate format_gen.go. compare.go
-// explains the sums, hashes and digests, route.go the barriers and their echoes, and deliver.go the deliveries, which transfer a
+// explains the sums, hashes and digests, route.go the barriers and their markers, and deliver.go the deliveries, which transfer a
 // variable to a node that wants it.
 
 // The kinds of records. The body of each is a message, or a delivery. A node skips kinds that it does not know.
@@ -20,8 +20,8 @@ const (
 	recordHashes                                         // Items with hashes
 	recordDigests                                        // Items with digests
 	recordDeltas                                         // Items with deltas
-	recordEcho                                           // Number: a barrier; Left: how many more times the echo is to be returned
-	recordPart                                           // a delivery, on its way to a node that wants the variable
+	recordMarker                                         // Number: a barrier; Left: how many more times its marker is to be returned
+	recordChunk                                          // a delivery, on its way to a node that wants the variable
 	recordReceipt                                        // a delivery, on its way back
 	recordLoad                                           // Number: the number of the sender's children, if it holds fewer kinds than the root
 )
@@ -45,9 +45,9 @@ type item struct {
 //pb:options append=*append decode=decodeDelivery
 type delivery struct {
 	ID     wire.ID  `pb:"1=Kind 2=Key"`
-	Ticket uint64   `pb:"3,fixed"` // the part's id; random, so that an old receipt cannot confirm a later part
-	Path   []uint64 `pb:"4"`       // the nodes that the part has passed, and the receipt has still to pass
-	Piece  []byte   `pb:"5"`       // a chunk of the state; the first part has none
+	Ticket uint64   `pb:"3,fixed"` // the chunk's id; random, so that an old receipt cannot confirm a later chunk
+	Path   []uint64 `pb:"4"`       // the nodes that the chunk has passed, and the receipt has still to pass
+	Piece  []byte   `pb:"5"`       // a chunk of the state; empty in the first message
 	Hash   uint64   `pb:"6,fixed"` // in a receipt: the hash of the receiver's state
 }
 

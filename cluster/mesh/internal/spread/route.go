@@ -12,9 +12,9 @@ import (
 // this side of the link wants (its interest). What both sides want is the link's scope, and a scope that grows starts a comparison
 // (compare.go).
 //
-// The second half of the file implements the barriers, with which the host waits until the node has caught up. A record called an
-// echo is sent back and forth on each link of the tree, queued behind the pending answers. So when the echo ends, any comparison
-// that began before it has ended too.
+// The second half of the file implements the barriers, with which the host waits until the node has caught up. A marker
+// record is sent back and forth on each link of the tree, queued behind the pending answers. So when the last marker arrives,
+// any comparison that began before the first has ended too.
 
 const (
 	// maxSplitTicks is for how many ticks the ends of a link must report different roots before the link carries changes. A tree
@@ -139,9 +139,9 @@ func (m *Machine) rescope(l *link) {
 	}
 }
 
-// echoCount is how many times the echo of a barrier is returned, so that it follows the four steps of a comparison in both
-// directions. The number is odd, so the last echo, with Left 0, arrives at the node that requested the barrier.
-const echoCount = 5
+// markerReplies is how many times the marker of a barrier is returned, so that it follows the four steps of a comparison in both
+// directions. The number is odd, so the last marker, with Left 0, arrives at the node that requested the barrier.
+const markerReplies = 5
 
 // Barrier returns a number that [Machine.Passed] reaches when the node has neighbours in the tree, has compared its variables
 // with them, and they have received its writes so far.
@@ -153,36 +153,36 @@ func (m *Machine) Barrier() uint64 {
 // Passed returns the last barrier that was passed.
 func (m *Machine) Passed() uint64 { return m.passedBarrier }
 
-// sendEchoes begins the echo of the newest barrier on each link that both ends use.
-func (m *Machine) sendEchoes() {
+// sendMarkers queues the first marker of the newest barrier on each link that both ends use.
+func (m *Machine) sendMarkers() {
 	m.updatePassed()
 	if m.passedBarrier == m.barrier {
 		return
 	}
 
 	for _, l := range m.net.Links() {
-		if n := &l.State; n.used && n.usedByPeer && n.echoedBarrier < m.barrier {
+		if n := &l.State; n.used && n.usedByPeer && n.queuedBarrier < m.barrier {
 			m.queueStates(l)
-			n.echoedBarrier, n.pending = m.barrier, append(n.pending, pendingAnswer{echo: &message{Number: m.barrier, Left: echoCount}})
+			n.queuedBarrier, n.pending = m.barrier, append(n.pending, pendingAnswer{marker: &message{Number: m.barrier, Left: markerReplies}})
 		}
 	}
 }
 
-// handleEcho queues the reply to an echo behind the pending answers. The last echo confirms the barrier for its link.
-func (m *Machine) handleEcho(l *link, echo message) {
-	if echo.Left == echoCount { // the neighbour waits for all of this node's changes, including those batched for the next tick
+// handleMarker queues the reply to a barrier marker behind the pending answers. The last marker confirms the barrier for its link.
+func (m *Machine) handleMarker(l *link, marker message) {
+	if marker.Left == markerReplies { // the neighbour waits for all of this node's changes, including those batched for the next tick
 		m.sendNovelties()
 		m.queueStates(l)
 	}
 
 	switch n := &l.State; {
-	case echo.Left > 0:
-		n.pending = append(n.pending, pendingAnswer{echo: &message{Number: echo.Number, Left: min(echo.Left, echoCount) - 1}})
+	case marker.Left > 0:
+		n.pending = append(n.pending, pendingAnswer{marker: &message{Number: marker.Number, Left: min(marker.Left, markerReplies) - 1}})
 	case n.used && n.usedByPeer:
-		n.confirmedBarrier = min(echo.Number, n.echoedBarrier)
+		n.confirmedBarrier = min(marker.Number, n.queuedBarrier)
 		m.updatePassed()
 	default: // the link has left the tree meanwhile, and may come back
-		n.echoedBarrier = 0
+		n.queuedBarrier = 0
 	}
 }
 

@@ -273,7 +273,7 @@ func (s *Admin) forwardToLeader(ctx context.Context, r *link.AdminRequest) *link
 	return reply
 }
 
-// checkEventCopies returns a refusal if removing a store would take away the only copy of the events, and otherwise nil.
+// checkEventCopies returns a reply that refuses to remove a store if that would take away the only copy of the events, and otherwise nil.
 func (s *Admin) checkEventCopies(store view.SiloID) *link.AdminReply {
 	if !s.HasStreams {
 		return nil

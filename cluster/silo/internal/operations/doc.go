@@ -23,7 +23,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - A refusal is, in this package, a permanent error: retrying, on this silo or another, would not help.
 //   - A silo's storage version (Stamp in the API) consists of its incarnation, and how many replicas or snapshots it has
 //     received. If it has changed since a purge, old bytes may have come back.
 //   - The field Remains holds messages for the administrator about data that the erasure could not remove.

@@ -58,7 +58,7 @@ func (s *Admin) RemoveEntry(ctx context.Context, r records.Record) records.Done 
 		return records.Done{Refusal: err.Error()}
 	}
 	if _, _, err := h.Correct(atMajority(ctx), r.Key, c); err != nil {
-		return failedPut(refusalIfFinal(err), true)
+		return failedPut(markIfPermanent(err), true)
 	}
 
 	return records.Done{Outcome: c.Outcome}

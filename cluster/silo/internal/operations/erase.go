@@ -34,7 +34,7 @@ import (
 //  3. deletes from ledger 0 what the find step found there (request.Found), if there are several ledgers;
 //  4. deletes the txn.State fields, the reminders and the other found states, in one transaction.
 
-// erasure holds the state of one step of an erasure. Erased collects the step's reply. An error of the type refusal is permanent.
+// erasure holds the state of one step of an erasure. Erased collects the step's reply.
 type erasure struct {
 	*Admin
 	records.Erased
@@ -52,10 +52,10 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, request records.Eras
 	for _, g := range request.Grains {
 		id := wire.NewID(g.Kind, string(g.Key))
 		if err := grainhost.CheckKey(id, s.Hosts.Grains.MaxKey); err != nil {
-			return e.Erased, refusal{err}
+			return e.Erased, permanentError{err}
 		}
 		if ledgers.IsOwnKind(s.Hosts.Kinds, g.Kind) {
-			return e.Erased, refusal{fmt.Errorf("%.100s has records of silos: name a kind of the application", g.Kind)}
+			return e.Erased, permanentError{fmt.Errorf("%.100s has records of silos: name a kind of the application", g.Kind)}
 		}
 
 		e.grains, kinds = append(e.grains, id), append(kinds, g.Kind)
@@ -63,9 +63,9 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, request records.Eras
 
 	switch {
 	case len(e.grains) > records.MostErased && !forAccounts:
-		return e.Erased, refusal{fmt.Errorf("an erasure may have %d keys", records.MostErased)}
+		return e.Erased, permanentError{fmt.Errorf("an erasure may have %d keys", records.MostErased)}
 	case !s.Hosts.Blocks.Deletes(): // true only if all silos support deletions
-		return e.Erased, refusal{errors.New("a silo has a release that cannot erase. Finish the upgrade, or remove that silo")}
+		return e.Erased, permanentError{errors.New("a silo has a release that cannot erase. Finish the upgrade, or remove that silo")}
 	case forAccounts: // The silo that has sent the step logs the whole batch.
 	case request.Step != records.StepSurvey && request.Step != records.StepCheck && request.Step != records.StepFind && request.Step != records.StepRegions:
 		slices.Sort(kinds)
@@ -106,7 +106,7 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, request records.Eras
 		err = e.purge(ctx)
 		s.Feeds.Erase(e.grains) // the replicas have caught up
 	default:
-		err = refusal{errors.New("the silo is older than this command: upgrade it")}
+		err = permanentError{errors.New("the silo is older than this command: upgrade it")}
 	}
 
 	return e.Erased, err
@@ -202,7 +202,7 @@ func (e *erasure) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error)
 	case err != nil:
 		return nil, err
 	case !isLocal || e.Hosts.Kinds[id.Kind()].Grain() == nil:
-		return nil, refusal{fmt.Errorf("no silo hosts grains of the kind %.100s: start one", id.Kind())}
+		return nil, permanentError{fmt.Errorf("no silo hosts grains of the kind %.100s: start one", id.Kind())}
 	}
 
 	if err := e.Backfill.States.CatchUp(ctx); err != nil {
@@ -216,7 +216,7 @@ func (e *erasure) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error)
 
 	k, err := records.NewCatalog(known).Erasable(e.catalogName(id.Kind()))
 	if err != nil {
-		return nil, refusal{err}
+		return nil, permanentError{err}
 	}
 
 	return k, nil
@@ -232,7 +232,7 @@ func (e *erasure) checkNoPendingWork(ctx context.Context, k *records.Kind, id wi
 		return err
 	}
 	if calls, _ := e.Letters.Of([]wire.ID{id}); len(calls) > 0 {
-		return refusal{fmt.Errorf("a durable call from or to it is the dead letter %s, and others may depend on that call. "+
+		return permanentError{fmt.Errorf("a durable call from or to it is the dead letter %s, and others may depend on that call. "+
 			"Retry it with siloctl dead-letters, or discard it with --drop-calls", slices.Min(calls))}
 	}
 
@@ -345,14 +345,15 @@ func (e *erasure) readVersions(ctx context.Context, k *records.Kind, id wire.ID,
 		case err != nil:
 			return nil, err
 		case k.Schema.Is == wire.IsSaga && number == records.RunState && records.IsUnfinished(value):
-			return nil, refusal{errors.New("the run is unfinished, or its parent has yet to collect its result. Wait for it, " +
+			return nil, permanentError{errors.New("the run is unfinished, or its parent has yet to collect its result. Wait for it, " +
 				"or cancel or abandon it or its parent with siloctl sagas")}
 		case k.Schema.Is == wire.IsSaga && number == records.LimiterState && len(value) > 0:
 			return nil,
-				refusal{errors.New("that is not a run, but the queue of a limit, in which runs may be waiting. It is deleted automatically when it is idle")}
+				permanentError{errors.New(
+					"that is not a run, but the queue of a limit, in which runs may be waiting. It is deleted automatically when it is idle")}
 		case number == wire.ReminderState && !e.request.DropCalls && e.hasPendingCalls(k, id, value):
 			return nil,
-				refusal{errors.New("it has pending durable calls, which others may depend on. " +
+				permanentError{errors.New("it has pending durable calls, which others may depend on. " +
 					"Wait until siloctl get shows none, or discard them with --drop-calls")}
 		case !version.IsZero():
 			stored = append(stored, commit.Read{Key: key, Version: version})

@@ -17,8 +17,7 @@ import (
 )
 
 // This file connects package deletions with the steps of an erasure. For deleted accounts, a silo sends the steps instead of
-// siloctl. An error of the type refusal is permanent. The field Remains of a step's reply describes the data that the step could
-// not erase.
+// siloctl. The field Remains of a step's reply describes the data that the step could not erase.
 
 // handleAccounts answers an administrator's request to delete an account, or to list deleted accounts.
 func (s *Admin) handleAccounts(ctx context.Context, from actor.Peer, o records.AccountsOrder) (*records.DeletedAccounts, error) {
@@ -31,7 +30,7 @@ func (s *Admin) handleAccounts(ctx context.Context, from actor.Peer, o records.A
 
 	if o.Delete {
 		if err := s.Deleter.Check(o.Principal); err != nil {
-			return nil, refusal{err}
+			return nil, permanentError{err}
 		}
 
 		s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator deletes an account", "from", from.Addr, "principal", from.Principal)
@@ -68,11 +67,11 @@ func (s *Admin) StepAtAny(ctx context.Context, request records.Erase) (done reco
 		}
 
 		if failure == nil && len(done.Remains) > 0 {
-			failure = refusal{errors.New(strings.Join(done.Remains, "; "))}
+			failure = permanentError{errors.New(strings.Join(done.Remains, "; "))}
 		}
 
 		err = failure
-		if err == nil || errors.As(err, new(refusal)) {
+		if err == nil || errors.As(err, new(permanentError)) {
 			return done, err
 		}
 	}

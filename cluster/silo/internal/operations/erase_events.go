@@ -24,7 +24,7 @@ func (e *erasure) catalogName(kind string) string {
 // methods no build has any more. It reports in e.Remains what it cannot erase.
 func (e *erasure) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck bool) error {
 	if err := e.Hosts.Deletions.Possible(); err != nil {
-		return refusal{err}
+		return permanentError{err}
 	}
 	if onlyCheck {
 		return nil

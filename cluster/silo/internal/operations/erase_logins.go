@@ -51,7 +51,7 @@ func (e *erasure) checkAliases(ctx context.Context) error {
 
 		for _, alias := range aliases {
 			if !slices.Contains(e.grains, wire.NewID(id.Kind(), alias)) {
-				return refusal{fmt.Errorf("the person %s also has the principal %s. Add %s %[2]s and the keys of its data to the command, "+
+				return permanentError{fmt.Errorf("the person %s also has the principal %s. Add %s %[2]s and the keys of its data to the command, "+
 					"in each region. Nothing was deleted",
 					id.Key(), alias, id.Kind())}
 			}

@@ -238,7 +238,7 @@ func (e *erasure) findInUse(grains []wire.ID, hasAny func([]wire.ID) bool, reaso
 // the grain to InUse, so that one account cannot delay the others.
 func (e *erasure) recordInUse(id wire.ID, reason string) error {
 	if !e.forAccounts {
-		return refusal{errors.New(reason)}
+		return permanentError{errors.New(reason)}
 	}
 
 	if e.InUse == nil {

@@ -37,7 +37,7 @@ func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (map[string]re
 	return all, nil
 }
 
-// stepAt runs one step on the silo at addr. The error may be a refusal, which is permanent, or a redirectError that names another silo.
+// stepAt runs one step on the silo at addr. The error may be a permanentError, or a redirectError that names another silo.
 func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (records.Erased, error) {
 	step := r.ForRegion
 	timeout := link.DefaultTimeout
@@ -72,7 +72,7 @@ func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (rec
 	case reply.Elsewhere != "":
 		return records.Erased{}, redirectError(reply.Elsewhere)
 	case reply.Refusal != "":
-		return records.Erased{}, refusal{errors.New(reply.Refusal)}
+		return records.Erased{}, permanentError{errors.New(reply.Refusal)}
 	case reply.Status == link.AdminDenied || reply.Erased == nil:
 		return records.Erased{}, errors.New(cmp.Or(reply.Detail, "its release cannot make this erasure. Finish the upgrade"))
 	}

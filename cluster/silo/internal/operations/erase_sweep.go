@@ -46,7 +46,7 @@ func (e *erasure) sweep(ctx context.Context) error {
 
 		done[s.Name] = true
 		if sweeps[s.Name] == nil {
-			return refusal{fmt.Errorf("this build cannot erase %s", s.Name)}
+			return permanentError{fmt.Errorf("this build cannot erase %s", s.Name)}
 		}
 		if err := sweeps[s.Name](e, ctx); err != nil {
 			return fmt.Errorf("%s: %w", s.Name, err)

@@ -23,7 +23,7 @@ const recordDeletionTimeout, recordPollInterval = 5 * time.Second, 20 * time.Mil
 // deleteVariable deletes a variable, and waits until the processes of its key have deleted their records.
 func (e *erasure) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool) error {
 	if err := e.Hosts.CheckDeletion(id); err != nil {
-		return refusal{err}
+		return permanentError{err}
 	}
 	if onlyCheck {
 		return nil

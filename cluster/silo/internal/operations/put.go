@@ -69,7 +69,7 @@ func (p putRequest) putAll(ctx context.Context, input []records.Record) ([]recor
 	}
 
 	if len(others)+len(entries) > records.MostPuts || len(input) > records.MostEntries {
-		return nil, refusal{fmt.Errorf("a request may put %d records, or %d entries", records.MostPuts, records.MostEntries)}
+		return nil, permanentError{fmt.Errorf("a request may put %d records, or %d entries", records.MostPuts, records.MostEntries)}
 	}
 
 	results := make([]records.Done, len(input))
@@ -108,7 +108,7 @@ func failedPut(err error, attempted bool) records.Done {
 
 func (s *Admin) targetOf(kind string) *target {
 	if strings.HasPrefix(kind, seam.Prefix) {
-		return &target{err: refusal{fmt.Errorf("%.100s has the records of files, which must fit their bytes: upload the file instead", kind)}}
+		return &target{err: permanentError{fmt.Errorf("%.100s has the records of files, which must fit their bytes: upload the file instead", kind)}}
 	}
 	if h := records.HostedAt(&s.Hosts.Engine, kind); h != nil {
 		return &target{variable: h}
@@ -121,7 +121,7 @@ func (s *Admin) targetOf(kind string) *target {
 
 	described, ok := schema.Of(s.Hosts.Kinds[kind])
 	if !isLocal || !ok || described.Is != wire.IsGrain {
-		return &target{err: refusal{fmt.Errorf("no silo hosts grains of the kind %.100s with a schema, and this one has no such variable: "+
+		return &target{err: permanentError{fmt.Errorf("no silo hosts grains of the kind %.100s with a schema, and this one has no such variable: "+
 			"start one, or finish the upgrade", kind)}}
 	}
 
@@ -139,7 +139,7 @@ func (p putRequest) put(ctx context.Context, dest *target, r records.Record) (do
 	id := wire.NewID(r.Kind, r.Key)
 	e, err := p.encode(ctx, dest, id, r)
 	if err != nil {
-		return done, refusal{err}
+		return done, permanentError{err}
 	}
 
 	// decide returns the value to store in place of the stored one, or nil. It logs the request before the write can take effect.
@@ -152,7 +152,7 @@ func (p putRequest) put(ctx context.Context, dest *target, r records.Record) (do
 		var ruleErr error
 		done.Outcome, ruleErr = p.Judge(e, r.Tag, stored, found)
 		if ruleErr != nil {
-			return nil, refusal{ruleErr}
+			return nil, permanentError{ruleErr}
 		}
 		if p.checkOnly || done.Outcome == records.Unchanged || done.Outcome == records.Kept {
 			return nil, nil

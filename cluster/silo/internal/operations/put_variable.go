@@ -14,8 +14,7 @@ import (
 // This file reads and edits variables and views with the code of this silo's build. A records.Hosted is one such variable
 // or view, and converts between its values and JSON. A CRDT cannot be overwritten. So a put reads the variable at a majority
 // of its replicas, computes the difference (Hosted.Judge), and writes it (Hosted.Correct) as a client would. What others write to
-// other elements is not touched. A tag is a hash of a value, like an ETag, by which Judge detects a conflicting change. An error
-// of the type refusal is permanent.
+// other elements is not touched. A tag is a hash of a value, like an ETag, by which Judge detects a conflicting change.
 
 // show answers with the rows of a view, a query of a variable, or the readable form of a variable's states.
 func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, err error) {
@@ -31,7 +30,7 @@ func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, 
 	}
 
 	if err != nil && !front.Explain(err).Retry {
-		err = refusal{err}
+		err = permanentError{err}
 	}
 
 	return reply, err
@@ -41,7 +40,7 @@ func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, 
 func (p putRequest) putVariable(ctx context.Context, h *records.Hosted, r records.Record) (done records.Done, err error) {
 	id := wire.NewID(r.Kind, r.Key)
 	if err := h.CheckKey(r.Key); err != nil {
-		return done, refusal{err}
+		return done, permanentError{err}
 	}
 
 	before, err := p.stateOf(ctx, id)
@@ -51,7 +50,7 @@ func (p putRequest) putVariable(ctx context.Context, h *records.Hosted, r record
 
 	c, err := h.Judge(p.Rule, r, before)
 	if err != nil {
-		return done, refusal{err}
+		return done, permanentError{err}
 	}
 
 	done.Outcome = c.Outcome
@@ -66,7 +65,7 @@ func (p putRequest) putVariable(ctx context.Context, h *records.Hosted, r record
 		// The cause is not wrapped, because it may say that nothing was written.
 		return done, fmt.Errorf("the variable has got only a part of the difference: %s", err.Error())
 	} else if err != nil {
-		return done, refusalIfFinal(err)
+		return done, markIfPermanent(err)
 	}
 
 	after, err := p.stateOf(ctx, id)
@@ -102,7 +101,7 @@ func (p putRequest) putEntries(ctx context.Context, h *records.Hosted, input []r
 func (p putRequest) writeEntries(ctx context.Context, h *records.Hosted, entries []records.Record) ([]records.Done, error) {
 	id := wire.NewID(entries[0].Kind, entries[0].Key)
 	if err := h.CheckKey(id.Key()); err != nil {
-		return nil, refusal{err}
+		return nil, permanentError{err}
 	}
 
 	before, err := p.stateOf(ctx, id)
@@ -112,7 +111,7 @@ func (p putRequest) writeEntries(ctx context.Context, h *records.Hosted, entries
 
 	done, c, err := h.JudgeEntries(p.Rule, entries, before)
 	if err != nil {
-		return nil, refusal{err}
+		return nil, permanentError{err}
 	}
 	if !c.Writes() || p.checkOnly {
 		return done, nil
@@ -123,18 +122,18 @@ func (p putRequest) writeEntries(ctx context.Context, h *records.Hosted, entries
 	written, tried, err := h.Correct(atMajority(ctx), id.Key(), c)
 	for change, entry := range c.Entries() {
 		if err != nil && change >= written {
-			done[entry] = failedPut(refusalIfFinal(err), change < tried)
+			done[entry] = failedPut(markIfPermanent(err), change < tried)
 		}
 	}
 
 	return done, nil
 }
 
-// refusalIfFinal returns a refusal if a write has certainly not happened, and another attempt would not help. front.Explain
-// reports the outcome in the field Fate.
-func refusalIfFinal(err error) error {
+// markIfPermanent wraps err in a permanentError if a write has certainly not happened, and another attempt would not help.
+// front.Explain reports the outcome in the field Fate.
+func markIfPermanent(err error) error {
 	if problem := front.Explain(err); problem.Fate == front.NotRun && !problem.Retry {
-		return refusal{err}
+		return permanentError{err}
 	}
 	return err
 }
@@ -142,7 +141,7 @@ func refusalIfFinal(err error) error {
 func (s *Admin) stateOf(ctx context.Context, id wire.ID) ([]byte, error) {
 	reply, err := s.loadVariable(ctx, id)
 	if reply.Deleted {
-		return nil, refusal{fmt.Errorf("%.300v: %w", id, wire.ErrDeleted)}
+		return nil, permanentError{fmt.Errorf("%.300v: %w", id, wire.ErrDeleted)}
 	}
 	if err != nil {
 		return nil, err

@@ -21,16 +21,16 @@ import (
 )
 
 // This file is the handler of link.ServiceRecords, whose requests and replies are JSON. answerRecords dispatches them. Listing
-// keys and loading values is done here, and the other requests in their own files. There are three types of failure: a refusal,
-// the address of a silo that can answer, or an error after which the caller retries.
+// keys and loading values is done here, and the other requests in their own files. There are three types of failure: a permanent
+// error, the address of a silo that can answer, or an error after which the caller retries.
 
 // redirectError is the error for a request that only another silo can answer. Its value is that silo's address.
 type redirectError string
 
 func (e redirectError) Error() string { return "silo " + string(e) + " has the grain" }
 
-// refusal is a permanent error: every silo would return it, now and later.
-type refusal struct{ error }
+// permanentError is an error that retrying cannot fix: every silo would return it, now and later.
+type permanentError struct{ error }
 
 // ServeRecords is the handler of link.ServiceRecords.
 func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
@@ -69,7 +69,7 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 
 // failure converts an error into a result that tells the administrator whether and where to retry.
 func failure(err error) records.Done {
-	if errors.As(err, new(refusal)) || errors.As(err, new(*txnhost.Misplaced)) || errors.Is(err, wire.ErrTooLarge) {
+	if errors.As(err, new(permanentError)) || errors.As(err, new(*txnhost.Misplaced)) || errors.Is(err, wire.ErrTooLarge) {
 		return records.Done{Refusal: err.Error()}
 	}
 	addr, _ := errors.AsType[redirectError](err)
@@ -328,7 +328,7 @@ func (s *Admin) listProviders(ctx context.Context, p *keyPage) error {
 	for _, provider := range all {
 		lister, ok := provider.(state.Lister)
 		if !ok {
-			return refusal{fmt.Errorf("the provider of %s cannot list its states, because it is not a state.Lister. Get a grain by its key", p.Kind)}
+			return permanentError{fmt.Errorf("the provider of %s cannot list its states, because it is not a state.Lister. Get a grain by its key", p.Kind)}
 		}
 
 		for e, err := range lister.List(ctx, p.Kind) {
@@ -361,7 +361,7 @@ const maxLoadedRecords = 2048
 func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err error) {
 	id := wire.NewID(l.Kind, string(l.Key))
 	if len(l.Numbers) > maxLoadedRecords {
-		return nil, refusal{fmt.Errorf("a request may load %d records", maxLoadedRecords)}
+		return nil, permanentError{fmt.Errorf("a request may load %d records", maxLoadedRecords)}
 	}
 
 	var external []state.Provider

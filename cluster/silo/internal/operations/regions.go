@@ -21,20 +21,20 @@ func (s *Admin) changeRegion(ctx context.Context, from actor.Peer, o records.Reg
 	var c commit.Command
 	switch {
 	case s.Hosts.Regions == nil || r.ID.Cluster == "":
-		return refusal{errors.New("the cluster is not a region. Its silos need Config.Region, and must have had a global variable")}
+		return permanentError{errors.New("the cluster is not a region. Its silos need Config.Region, and must have had a global variable")}
 	case !r.Founded: // the ledger comes from a backup, and has not bootstrapped its own identity as a region yet
 		return errors.New("the restored cluster is not a region yet")
 	case o.Op == records.RemoveRegion || o.Op == records.RelinkRegion:
 		if r.Other(o.Name) == nil {
-			return refusal{fmt.Errorf("region %q knows no other region of that name. The command siloctl status lists them", r.ID.Name)}
+			return permanentError{fmt.Errorf("region %q knows no other region of that name. The command siloctl status lists them", r.ID.Name)}
 		}
 		c = commit.SetOther{Name: o.Name, Removed: o.Op == records.RemoveRegion}
 	case o.Op != records.DropGlobal:
-		return refusal{errors.New("the silo is older than this command: upgrade it")}
+		return permanentError{errors.New("the silo is older than this command: upgrade it")}
 	case !r.IsGlobal(o.Name):
-		return refusal{errors.New("this region has had no global variable of that name. Check the spelling, or drop it in a region that has had it")}
+		return permanentError{errors.New("this region has had no global variable of that name. Check the spelling, or drop it in a region that has had it")}
 	case !r.IsDropped(o.Name) && s.Hosts.Policy.Builds.Anywhere(o.Name):
-		return refusal{errors.New("the build of a silo still declares it. Remove it from the builds of all regions first")}
+		return permanentError{errors.New("the build of a silo still declares it. Remove it from the builds of all regions first")}
 	default:
 		c = commit.SetRegion{Cluster: r.ID.Cluster, Drop: []string{o.Name}}
 	}

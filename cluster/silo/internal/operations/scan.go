@@ -51,7 +51,7 @@ func (s *Admin) checkHosted(kind string) error {
 		return nil
 	}
 
-	return refusal{fmt.Errorf("no running silo hosts %s, so the states at its provider cannot be read", kind)}
+	return permanentError{fmt.Errorf("no running silo hosts %s, so the states at its provider cannot be read", kind)}
 }
 
 // scanPage collects the values of sorted keys.
@@ -192,7 +192,7 @@ func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Sca
 
 	// Check this first, because the fallback to a list of keys silently omits the silos that are down.
 	if len(silent) >= len(members.Replicas(wire.NewID(l.Kind, ""), kind.Replicas)) {
-		return nil, refusal{fmt.Errorf("%s cannot be read on %s, which may have all replicas of some keys", l.Kind, strings.Join(silent, ", "))}
+		return nil, permanentError{fmt.Errorf("%s cannot be read on %s, which may have all replicas of some keys", l.Kind, strings.Join(silent, ", "))}
 	}
 	if slices.Contains(pages, nil) {
 		return nil, nil

@@ -132,7 +132,7 @@ func asBadQuery(err error) error {
 }
 
 // askSilos is a records.Ask that tries this silo, and then each of the others. If this silo names the silo that has the grain,
-// that silo is asked next. A refusal (a permanent error) ends the search, because each silo would return it.
+// that silo is asked next. A permanent error (Refusal in a reply) ends the search, because each silo would return it.
 func (s *Admin) askSilos(ctx context.Context, _, _, _ string, r records.Request) (records.Reply, error) {
 	reply, err := s.answerRecords(ctx, actor.Peer{}, r)
 	if err == nil || failure(err).Refusal != "" {

@@ -15,8 +15,8 @@ import (
 )
 
 // This file defines the layout of a node's store, and the buffer of unwritten records. A variable is stored as numbered records:
-// a whole state, and then deltas. Node.applyEffects adds each change to the journal, and Node.flush (store.go) takes all of them
-// as one batch. The journal itself neither reads nor writes the store.
+// a whole state, and then deltas. Node.applyEffects adds each change to the write buffer, and Node.flush (store.go) takes all of them
+// as one batch. The buffer itself neither reads nor writes the store.
 //
 // A variable is dormant if it is stored, but the node no longer holds it or the build lacks it. The node delivers a variable that
 // it no longer holds to a node that wants it, which confirms with a receipt.
@@ -66,8 +66,8 @@ const (
 	maxReceipts = 1 << 16
 )
 
-// journal tracks which records the store has, and buffers the records that are not written yet. Node.mu guards it.
-type journal struct {
+// writeBuffer tracks which records the store has, and buffers the records that are not written yet. Node.mu guards it.
+type writeBuffer struct {
 	store            store.Store            // nil: nothing is stored
 	storedSizes      map[wire.ID]storedSize // has an entry for each stored variable
 	invariantRecords map[wire.ID][]byte     // the records of invariants, by invariant and key
@@ -102,21 +102,21 @@ type commit struct {
 
 // add buffers a novelty (the new part of a delta). When the deltas outweigh the stored state, the whole state is written instead.
 // So the records take at most twice the size of the state that was written last.
-func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
-	if j.store == nil {
+func (buf *writeBuffer) add(id wire.ID, state wire.Object, novelty []byte) {
+	if buf.store == nil {
 		return
 	}
 
-	e := j.storedSizes[id]
-	pending := j.dirty[id]
+	e := buf.storedSizes[id]
+	pending := buf.dirty[id]
 	e.deltaBytes += len(novelty) + recordOverhead
-	j.storedSizes[id] = e
+	buf.storedSizes[id] = e
 
 	switch {
 	case e.deltaBytes > e.stateBytes || state.Empty():
-		j.rewrite(id, state)
+		buf.rewrite(id, state)
 	case pending == nil:
-		j.dirty[id] = &pendingWrite{state, [][]byte{novelty}}
+		buf.dirty[id] = &pendingWrite{state, [][]byte{novelty}}
 	case pending.deltas != nil: // deltas are already pending
 		pending.deltas = append(pending.deltas, novelty)
 	default: // a rewrite is due already, but its state may be an older copy from when the variable was forwarded
@@ -125,96 +125,96 @@ func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 }
 
 // rewrite makes the next write replace all records of a variable with its state.
-func (j *journal) rewrite(id wire.ID, state wire.Object) {
-	if j.store != nil {
-		j.dirty[id] = &pendingWrite{state: state}
-		if _, known := j.storedSizes[id]; !known { // so that storedOutside finds the variable before the next write
-			j.storedSizes[id] = storedSize{}
+func (buf *writeBuffer) rewrite(id wire.ID, state wire.Object) {
+	if buf.store != nil {
+		buf.dirty[id] = &pendingWrite{state: state}
+		if _, known := buf.storedSizes[id]; !known { // so that storedOutside finds the variable before the next write
+			buf.storedSizes[id] = storedSize{}
 		}
 	}
 }
 
 // setInvariantRecord replaces the record of an invariant for a key. nil deletes it.
-func (j *journal) setInvariantRecord(id wire.ID, record []byte) {
-	j.invariantRecords[id] = record
+func (buf *writeBuffer) setInvariantRecord(id wire.ID, record []byte) {
+	buf.invariantRecords[id] = record
 	if record == nil {
-		delete(j.invariantRecords, id)
+		delete(buf.invariantRecords, id)
 	}
-	if j.store != nil {
-		j.records = append(j.records, store.Record{Key: storeKey(invariantPrefix, id), Value: record})
+	if buf.store != nil {
+		buf.records = append(buf.records, store.Record{Key: storeKey(invariantPrefix, id), Value: record})
 	}
 }
 
 // setDelivered records whether other nodes have stored a dormant variable. If they have, Open need not load and deliver it.
-func (j *journal) setDelivered(id wire.ID, delivered bool) {
-	if j.store == nil || j.delivered[id] == delivered {
+func (buf *writeBuffer) setDelivered(id wire.ID, delivered bool) {
+	if buf.store == nil || buf.delivered[id] == delivered {
 		return
 	}
 
 	r := store.Record{Key: storeKey(deliveredPrefix, id)}
 	if delivered {
-		j.delivered[id] = true
+		buf.delivered[id] = true
 		r.Value = []byte{}
 	} else {
-		delete(j.delivered, id)
+		delete(buf.delivered, id)
 	}
 
-	j.records = append(j.records, r)
+	buf.records = append(buf.records, r)
 }
 
 // deleteRecords deletes the records of a variable whose numbers are at least from.
-func (j *journal) deleteRecords(id wire.ID, from uint32) {
-	for number := from; number < j.storedSizes[id].records; number++ {
-		j.records = append(j.records, store.Record{Key: deltaKey(id, number)})
+func (buf *writeBuffer) deleteRecords(id wire.ID, from uint32) {
+	for number := from; number < buf.storedSizes[id].records; number++ {
+		buf.records = append(buf.records, store.Record{Key: deltaKey(id, number)})
 	}
 }
 
 // nextCommit returns the write that will contain all changes so far, or nil without a store.
-func (j *journal) nextCommit() *commit {
-	if j.next == nil && j.store != nil {
-		j.next = &commit{done: make(chan struct{})}
+func (buf *writeBuffer) nextCommit() *commit {
+	if buf.next == nil && buf.store != nil {
+		buf.next = &commit{done: make(chan struct{})}
 	}
-	return j.next
+	return buf.next
 }
 
 // hasWork reports whether flush has anything to do.
-func (j *journal) hasWork() bool {
-	return len(j.dirty) > 0 || len(j.records) > 0 || len(j.receipts) > 0 || j.next != nil
+func (buf *writeBuffer) hasWork() bool {
+	return len(buf.dirty) > 0 || len(buf.records) > 0 || len(buf.receipts) > 0 || buf.next != nil
 }
 
 // takeBatch empties the buffer, and returns it as a batch. A rewrite puts the state into record 0 and deletes the later records.
 // Deltas get the next numbers. If several records have the same key, only the last is kept, so the batch does not grow while
 // writes fail. storedSizes is updated immediately, because flush keeps a failed batch for the next attempt.
-func (j *journal) takeBatch() []store.Record {
-	for id, pending := range j.dirty {
-		e := j.storedSizes[id]
+func (buf *writeBuffer) takeBatch() []store.Record {
+	for id, pending := range buf.dirty {
+		e := buf.storedSizes[id]
 		if pending.deltas == nil {
-			j.deleteRecords(id, 1)
+			buf.deleteRecords(id, 1)
 			pending.deltas = [][]byte{pending.state.State()}
 			e = storedSize{stateBytes: len(pending.deltas[0])}
 		}
 
 		for _, delta := range pending.deltas {
-			j.records = append(j.records, store.Record{Key: deltaKey(id, e.records), Value: delta})
+			buf.records = append(buf.records, store.Record{Key: deltaKey(id, e.records), Value: delta})
 			e.records++
 		}
 
-		j.storedSizes[id] = e
+		buf.storedSizes[id] = e
 	}
 
-	last := make(map[string]store.Record, len(j.records))
-	for _, r := range j.records {
+	last := make(map[string]store.Record, len(buf.records))
+	for _, r := range buf.records {
 		last[r.Key] = r
 	}
 
-	j.records = nil
-	j.dirty = map[wire.ID]*pendingWrite{}
+	buf.records = nil
+	buf.dirty = map[wire.ID]*pendingWrite{}
 	return slices.SortedFunc(maps.Values(last), func(a, b store.Record) int { return strings.Compare(a.Key, b.Key) })
 }
 
 // storedOutside returns the stored variables that are not in a scope.
-func (j *journal) storedOutside(s spread.Scope) (ids []wire.ID) {
-	for id := range j.storedSizes {
+func (buf *writeBuffer) storedOutside(s spread.Scope) (ids []wire.ID) {
+	for id := range buf.storedSizes {
 		if !s.Has(id) {
 			ids = append(ids, id)
 		}
@@ -225,20 +225,20 @@ func (j *journal) storedOutside(s spread.Scope) (ids []wire.ID) {
 
 var errStalled = errors.New("the store has not finished a write for ten seconds, and the node's writes wait: check its disk")
 
-func (j *journal) warnings(now time.Time) []error {
+func (buf *writeBuffer) warnings(now time.Time) []error {
 	switch {
-	case j.failure != nil:
-		return []error{fmt.Errorf("the node refuses writes until its store works: %w", j.failure)}
-	case !j.writeStart.IsZero() && now.Sub(j.writeStart) >= stallThreshold:
+	case buf.failure != nil:
+		return []error{fmt.Errorf("the node refuses writes until its store works: %w", buf.failure)}
+	case !buf.writeStart.IsZero() && now.Sub(buf.writeStart) >= stallThreshold:
 		return []error{errStalled}
 	}
 
 	return nil
 }
 
-func (j *journal) close() error {
-	if j.store == nil {
+func (buf *writeBuffer) close() error {
+	if buf.store == nil {
 		return nil
 	}
-	return j.store.Close()
+	return buf.store.Close()
 }
