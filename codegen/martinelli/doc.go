@@ -131,4 +131,5 @@ package main
 //   - grainc: the code generator, which go generate runs.
 //   - lock file: a grain_gen.lock, in which grainc records the stored types. grainc refuses a change that is incompatible with
 //     it.
-//   - fresh start: dev moves the data and the lock files that refuse a change aside, and rebuilds (conflict.go).
+//   - fresh start: the reset that --fresh requests. dev moves the data and the lock files that refuse a change aside, and
+//     rebuilds (conflict.go).

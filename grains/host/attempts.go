@@ -24,9 +24,9 @@ import (
 type attemptTable struct {
 	config     *Config
 	faults     *faults
-	table      *table // numbers the participations
+	table      *table // numbers the participant states
 	planQueues *planQueues
-	numberBase uint64 // random; added to the numbers of participations, so that they differ from those of other hosts
+	numberBase uint64 // random; added to the numbers of participant states, so that they differ from those of other hosts
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*attempt
@@ -45,22 +45,22 @@ const maxFreeAttempts = 256
 
 // attempt is what this silo knows of one attempt.
 type attempt struct {
-	coordinator          string
-	participations       []*participation
-	first                participation     // storage for the first participation, which saves an allocation
-	participationsBuffer [2]*participation // likewise, the first backing array of participations
-	planned              bool              // it has a plan, and may be in the plan queues of grains
-	submitted            bool
-	wounded              bool      // an older transaction needs something that it holds here
-	queryPending         bool      // a query about it has been sent to its coordinator
-	lastContact          time.Time // when this silo last heard from the attempt or its coordinator
-	missedQueries        int       // the number of unanswered queries since lastContact
+	coordinator             string
+	participantStates       []*participantState
+	first                   participantState     // storage for the first participant state, which saves an allocation
+	participantStatesBuffer [2]*participantState // likewise, the first backing array of participantStates
+	planned                 bool                 // it has a plan, and may be in the plan queues of grains
+	submitted               bool
+	wounded                 bool      // an older transaction needs something that it holds here
+	queryPending            bool      // a query about it has been sent to its coordinator
+	lastContact             time.Time // when this silo last heard from the attempt or its coordinator
+	missedQueries           int       // the number of unanswered queries since lastContact
 
 	snapshot *snapshotReads // nil unless it has read without a lock
 }
 
-// participation is what one attempt did at one activation.
-type participation struct {
+// participantState is what one attempt has read and written at one activation.
+type participantState struct {
 	activation      *activation
 	record          commit.Record
 	reported        bool         // the record has been given to the attempt's branch
@@ -105,7 +105,7 @@ func (p *attemptTable) get(id commit.Attempt, coordinator string) *attempt {
 			entry = new(attempt)
 		}
 
-		entry.coordinator, entry.lastContact, entry.participations = coordinator, time.Now(), entry.participationsBuffer[:0]
+		entry.coordinator, entry.lastContact, entry.participantStates = coordinator, time.Now(), entry.participantStatesBuffer[:0]
 		p.attempts[id] = entry
 	}
 
@@ -130,7 +130,7 @@ func (p *attemptTable) join(id commit.Attempt, coordinator string, act *activati
 		entry.missedQueries = 0
 	}
 
-	p.participation(entry, act)
+	p.participantState(entry, act)
 	return nil
 }
 
@@ -141,7 +141,7 @@ func (p *attemptTable) shareChanges(branch *link.Branch, act *activation) {
 	var previous *link.Branch
 	p.mu.Lock()
 	if entry := p.attempts[branch.Holder.Attempt]; entry != nil {
-		if v := entry.participationAt(act); v != nil {
+		if v := entry.participantStateAt(act); v != nil {
 			previous = v.branch
 			v.branch = branch
 		}
@@ -164,16 +164,16 @@ func (p *attemptTable) deactivateAfter(id commit.Attempt, act *activation) bool 
 		return false
 	}
 
-	v := entry.participationAt(act)
+	v := entry.participantStateAt(act)
 	if v != nil {
 		v.deactivateAfter = true
 	}
 	return v != nil
 }
 
-// participationAt returns the attempt's participation at an activation, or nil.
-func (t *attempt) participationAt(act *activation) *participation {
-	for _, v := range t.participations {
+// participantStateAt returns the attempt's participant state at an activation, or nil.
+func (t *attempt) participantStateAt(act *activation) *participantState {
+	for _, v := range t.participantStates {
 		if v.activation == act {
 			return v
 		}
@@ -205,30 +205,30 @@ func (p *attemptTable) expire() {
 	}
 }
 
-// participation returns the attempt's participation at an activation, and adds one if there is none. p.mu is held.
-func (p *attemptTable) participation(entry *attempt, act *activation) *participation {
-	if v := entry.participationAt(act); v != nil {
+// participantState returns the attempt's participant state at an activation, and adds one if there is none. p.mu is held.
+func (p *attemptTable) participantState(entry *attempt, act *activation) *participantState {
+	if v := entry.participantStateAt(act); v != nil {
 		return v
 	}
 
 	// If an attempt was presumed lost and then calls again, its earlier reads and writes here are gone. Its coordinator detects
-	// that, because the new participation has a different number.
+	// that, because the new participant state has a different number.
 	number := p.numberBase
-	if !p.faults.reuseParticipationID.On() {
+	if !p.faults.reuseParticipantID.On() {
 		number += uint64(p.table.number(act.shard))
 		p.table.shards[act.shard].nonCalls.Add(1)
 	}
 
 	v := &entry.first
-	if len(entry.participations) > 0 {
-		v = new(participation)
+	if len(entry.participantStates) > 0 {
+		v = new(participantState)
 	}
 
-	*v = participation{
+	*v = participantState{
 		activation: act,
 		record:     commit.Record{Participant: commit.Participant{Node: p.config.Addr, Grain: act.participant(number), Activation: number}},
 	}
-	entry.participations = append(entry.participations, v)
+	entry.participantStates = append(entry.participantStates, v)
 	return v
 }
 
@@ -250,7 +250,7 @@ func (p *attemptTable) changeRecord(id commit.Attempt, act *activation, apply fu
 		return errAttemptOver
 	}
 
-	v := p.participation(entry, act)
+	v := p.participantState(entry, act)
 
 	// Records may reach the coordinator twice, or out of order. The coordinator keeps the highest revision.
 	v.record.Revision++
@@ -317,7 +317,7 @@ func (p *attemptTable) record(id commit.Attempt, act *activation) (commit.Record
 	defer p.mu.Unlock()
 
 	if entry := p.attempts[id]; entry != nil {
-		for _, v := range entry.participations {
+		for _, v := range entry.participantStates {
 			if v.activation == act {
 				v.reported = true
 				return v.record, true
@@ -391,7 +391,7 @@ func (p *attemptTable) handleNotice(n link.Notice) {
 	activations := make([]*activation, 0, 8)
 	var toDeactivate []*activation
 	var reads []commit.Read
-	for _, v := range entry.participations {
+	for _, v := range entry.participantStates {
 		activations = append(activations, v.activation)
 		if v.deactivateAfter && applies {
 			toDeactivate = append(toDeactivate, v.activation)

@@ -23,8 +23,8 @@
 //   - The initiator of a transaction ([Opener]) is the turn in which the transaction begins.
 //   - The turnstile (commit.Turnstile) is the state machine that grants the turn of one grain, and the lock of its transactional
 //     state. An activation's turn scheduler (scheduler.go) wraps it with a mutex and with waiting goroutines.
-//   - A participation holds what one attempt has read and written at one activation. Its record (commit.Record), which has the
-//     read set and the write set, is sent to the coordinator.
+//   - A record (commit.Record) has the read set and the write set of one attempt at one activation. It is sent to the
+//     coordinator.
 //   - A cell is one field of transactional state. A draft is an attempt's uncommitted new value of a cell. A version is
 //     identified by the attempt that wrote it, and is tentative until the outcome of that attempt is known.
 //   - A plan lists the grains that a transaction will call. The plan queue of a grain orders its planned attempts.

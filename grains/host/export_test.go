@@ -36,7 +36,7 @@ var (
 	BreakSilent      Fault = func(f *faults) { f.lostIfSilent = true }
 	BreakUnheard     Fault = func(f *faults) { f.lostIfNoAnswer = true }
 	ReadTwice        Fault = func(f *faults) { f.readTwice = true }
-	OneStay          Fault = func(f *faults) { f.reuseParticipationID = true }
+	OneStay          Fault = func(f *faults) { f.reuseParticipantID = true }
 	AdmitLate        Fault = func(f *faults) { f.admitLate = true }
 	ReadersWrite     Fault = func(f *faults) { f.readersWrite = true }
 	PassFields       Fault = func(f *faults) { f.releaseWithFields = true }

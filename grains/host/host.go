@@ -256,20 +256,20 @@ type faults struct {
 	unbounded     mutations.Switch // no call is refused because too many are waiting
 	skipReacquire mutations.Switch // a turn that was yielded for a call continues while another call has the turn
 
-	keepWaiters          mutations.Switch // an ending activation does not refuse the waiting calls
-	waitInCycles         mutations.Switch // a call that reenters a grain which waits for it also waits, instead of failing
-	forgetWounds         mutations.Switch // a wound is sent only once
-	forgetReads          mutations.Switch // a transaction's reads in its initiator's turn are not validated
-	readTwice            mutations.Switch // if an attempt has seen two versions of a state, only the first is validated
-	loadTwice            mutations.Switch // a state is reloaded whenever an attempt uses it again, which is otherwise rare
-	reuseParticipationID mutations.Switch // an attempt that was presumed lost and calls again gets the same participation number
-	releaseWithFields    mutations.Switch // a planned transaction continues without the turn of a grain that has non-transactional fields
-	admitLate            mutations.Switch // calls are admitted although they arrive after their attempt was aborted
-	readersWrite         mutations.Switch // a readonly method may update state
-	lostIfSilent         mutations.Switch // an attempt that has not been heard from counts as lost
-	lostIfNoAnswer       mutations.Switch // an attempt whose coordinator could not be queried counts as lost
-	noWoundAtEnd         mutations.Switch // a younger transaction that keeps an activation from ending is not wounded
-	beforeWoundable      func()           // called after a transaction holds its initiator's turn, and before it can be wounded
+	keepWaiters        mutations.Switch // an ending activation does not refuse the waiting calls
+	waitInCycles       mutations.Switch // a call that reenters a grain which waits for it also waits, instead of failing
+	forgetWounds       mutations.Switch // a wound is sent only once
+	forgetReads        mutations.Switch // a transaction's reads in its initiator's turn are not validated
+	readTwice          mutations.Switch // if an attempt has seen two versions of a state, only the first is validated
+	loadTwice          mutations.Switch // a state is reloaded whenever an attempt uses it again, which is otherwise rare
+	reuseParticipantID mutations.Switch // an attempt that was presumed lost and calls again gets the same participant number
+	releaseWithFields  mutations.Switch // a planned transaction continues without the turn of a grain that has non-transactional fields
+	admitLate          mutations.Switch // calls are admitted although they arrive after their attempt was aborted
+	readersWrite       mutations.Switch // a readonly method may update state
+	lostIfSilent       mutations.Switch // an attempt that has not been heard from counts as lost
+	lostIfNoAnswer     mutations.Switch // an attempt whose coordinator could not be queried counts as lost
+	noWoundAtEnd       mutations.Switch // a younger transaction that keeps an activation from ending is not wounded
+	beforeWoundable    func()           // called after a transaction holds its initiator's turn, and before it can be wounded
 }
 
 // New returns a host that runs until Stop.

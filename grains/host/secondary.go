@@ -329,5 +329,5 @@ func (p *attemptTable) hasReported(id commit.Attempt, act *activation) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.attempts[id]
-	return entry != nil && slices.ContainsFunc(entry.participations, func(v *participation) bool { return v.activation == act && v.reported })
+	return entry != nil && slices.ContainsFunc(entry.participantStates, func(v *participantState) bool { return v.activation == act && v.reported })
 }

@@ -77,7 +77,7 @@ func (t *table) removeWorker(a *activation) {
 	s.dropIfEmpty(a.id(), c)
 }
 
-// number returns a number that is unique on this host, for a turn or for a participation (attempts.go).
+// number returns a number that is unique on this host, for a turn or for a participant state (attempts.go).
 func (t *table) number(shard uint8) commit.CallID {
 	return t.first + commit.CallID(t.shards[shard].turns.Add(1)*shards) + commit.CallID(shard)
 }

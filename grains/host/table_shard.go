@@ -23,7 +23,7 @@ type shard struct {
 	// Each call writes to these fields. They are per shard, so that calls of different shards never write to the same cache line.
 	turns         atomic.Uint64 // how many numbers table.number has given out
 	reservedCalls atomic.Int64  // capacity for calls that is reserved from limits.calls, and not in use
-	nonCalls      atomic.Uint64 // how many of the numbers in turns were for hooks and participations (attempts.go), and not for calls
+	nonCalls      atomic.Uint64 // how many of the numbers in turns were for hooks and participant states (attempts.go), and not for calls
 	counter       callCounter
 	_             [128]byte
 }

@@ -13,7 +13,7 @@ import (
 // Admission is the check of a write against a replica's state before the write takes effect; see [crdt.Admission]. It keeps one
 // writer from making the writes of others fail or vanish. Package host calls Admit with the variable locked, and then calls Skip
 // before it mints (allocates) dots. AdmitBlock checks the operations of a client's transaction against each other. admitSet and
-// admitMap are the checks that set_engine.go and map_engine.go plug in.
+// admitMap are the checks that set_impl.go and map_impl.go plug in.
 //
 // The caller specifies in the crdt.Admission whether the writer is untrusted (Stranger), and whether a device has prepared and
 // pushed the write (Handed). A check returns its results in the same struct. Refused holds the reason if the write is refused,
@@ -134,7 +134,7 @@ var errRemovesUnmintedDots = errors.New("a change removes what its transaction h
 // Until the commit, a transaction's dots are provisional. Each operation has a numeric id, which is a multiple of
 // crdt.BlockDots, and its dots are the counters of crdt.BlockActor that follow that number. A first pass collects the provisional
 // dots that each operation has observed, which Admit reports in Admission.Block. If there are any, a second pass applies the
-// operations in order, as a trial run, to find the last dot of each. The ledger translates provisional dots only in drafts
+// operations in order, as a dry run, to find the last dot of each. The ledger translates provisional dots only in drafts
 // (draft_lattice.go), and only if they belong to an earlier operation. So other dots, and the dots in a crdt.SetOp, are harmless
 // and pass the check.
 func (t *typedLattice[L, O]) AdmitBlock(ops [][]byte) (err error) {
@@ -168,7 +168,7 @@ func (t *typedLattice[L, O]) AdmitBlock(ops [][]byte) (err error) {
 
 		opID := opIDs.Next(op)
 		lastDots[opID] = opID
-		if _, newWriterState, err := t.EffectAfter(crdt.BlockActor, writerState, op, trialPast{empty, opID}); err == nil {
+		if _, newWriterState, err := t.EffectAfter(crdt.BlockActor, writerState, op, dryRunPast{empty, opID}); err == nil {
 			m, _ := t.minter(crdt.BlockActor, newWriterState) // it was just encoded
 			writerState = newWriterState
 			lastDots[opID] = max(opID, m.Next)

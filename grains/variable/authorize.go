@@ -62,7 +62,7 @@ func unexpectedWriteError(function, expected string, typeArgs ...reflect.Type) e
 // The hook should return its error: it also fails for an operation that would remove elements that it does not name.
 func Elements[E comparable](ctx context.Context) (added, removed []E, err error) {
 	request, l := writeToAuthorize(ctx)
-	if set, elem, ok := engineAs[setEngine, wire.Codec[E]](l); ok {
+	if set, elem, ok := implAs[setImpl, wire.Codec[E]](l); ok {
 		added, removed, err := set.describeWrite(ctx, request)
 		return decodeAll(elem, added), decodeAll(elem, removed), err
 	}
@@ -84,7 +84,7 @@ func Elements[E comparable](ctx context.Context) (added, removed []E, err error)
 // crdt.<name>. It takes that name as a string, because naming the type in code would compile it again in each package that has a
 // rule.
 func draftAs[D any](request *wire.Asked, l wire.Lattice, name string) (draft D, ok bool, err error) {
-	decoder, ok := draftEngineAs(l, nil)
+	decoder, ok := draftImplAs(l, nil)
 	if !ok || !strings.HasPrefix(stateType(l), "*crdt."+name+"[") {
 		return draft, false, nil
 	}
@@ -231,7 +231,7 @@ func recodeAll(codec wire.Codec[encoding], rawElements []string) (all []encoding
 // [MapHandle.Update] or [MapHandle.Patch], so call [Patches] first if the map has [MergeFields].
 func Entries[K comparable, V any](ctx context.Context) (set []flow.Entry[K, V], removed []K, err error) {
 	request, hosted := writeToAuthorize(ctx)
-	l, codec, ok := engineAs[mapEngine, entryCodec[K, V]](hosted)
+	l, codec, ok := implAs[mapImpl, entryCodec[K, V]](hosted)
 	if !ok {
 		return nil, nil, unexpectedWriteError("Entries", "such a map", reflect.TypeOf((*K)(nil)).Elem(), reflect.TypeOf((*V)(nil)).Elem())
 	}
@@ -260,7 +260,7 @@ type Patch[K comparable, V any] struct {
 // updates, or is described by [Entries].
 func Patches[K comparable, V any](ctx context.Context) ([]Patch[K, V], error) {
 	request, hosted := writeToAuthorize(ctx)
-	l, codec, ok := engineAs[mapEngine, entryCodec[K, V]](hosted)
+	l, codec, ok := implAs[mapImpl, entryCodec[K, V]](hosted)
 	if !ok {
 		return nil, unexpectedWriteError("Patches", "such a map", reflect.TypeOf((*K)(nil)).Elem(), reflect.TypeOf((*V)(nil)).Elem())
 	}
@@ -281,7 +281,7 @@ func Assigned[V any](ctx context.Context) (value V, err error) {
 		return value, err
 	}
 
-	if register, codec, ok := engineAs[registerEngine, wire.Codec[V]](l); ok {
+	if register, codec, ok := implAs[registerImpl, wire.Codec[V]](l); ok {
 		v, err := register.describeWrite(request)
 		return decodeOptional(codec, optional{v, err == nil}), err
 	}

@@ -42,7 +42,7 @@ type Edits[E any] struct {
 // To edit a text or a list in a transaction, a client needs rules.Write.
 func Edited[E any](ctx context.Context) (e Edits[E], err error) {
 	request, l := writeToAuthorize(ctx)
-	d, ok := draftEngineAs(l, nil)
+	d, ok := draftImplAs(l, nil)
 	if !ok {
 		return e, unexpectedWriteError("Edited", "such a text or list", reflect.TypeOf((*E)(nil)).Elem())
 	}
@@ -70,7 +70,7 @@ func Edited[E any](ctx context.Context) (e Edits[E], err error) {
 }
 
 //go:noinline
-func inspectTextEdit(ctx context.Context, request *wire.Asked, d draftEngine, empty *crdt.Text, e *Edits[string]) error {
+func inspectTextEdit(ctx context.Context, request *wire.Asked, d draftImpl, empty *crdt.Text, e *Edits[string]) error {
 	return inspectEdit(ctx, request, d, empty, e, func(state, draft *crdt.Text) {
 		e.Inserted, e.Removed = sliceUnlessEmpty(draft.Inserted()), sliceUnlessEmpty(state.Removed(draft))
 	})
@@ -93,7 +93,7 @@ var (
 // inspectEdit checks the write that a hook is authorizing, and sets e.Inserts and e.Cuts. It then calls use with the write's
 // draft, and with a state that contains everything that the draft removes or moves. That is the empty state if the draft only
 // inserts.
-func inspectEdit[L sequence[L, V, C], V, C any](ctx context.Context, request *wire.Asked, d draftEngine, empty L, e *Edits[V], use func(state, draft L)) error {
+func inspectEdit[L sequence[L, V, C], V, C any](ctx context.Context, request *wire.Asked, d draftImpl, empty L, e *Edits[V], use func(state, draft L)) error {
 	decoded, err := d.decode(request.Op)
 	if err != nil {
 		return err

@@ -203,13 +203,13 @@ package variable
 // (operations), and the function hasContent. The other fields are optional. An object's method state returns the CRDT inside it.
 //
 // A handle embeds a base, which holds the wire.Engine of its place and the variable's id. The function read runs a callback on
-// the state, and Engine.Mutate sends an operation. ask and askFor read a single fact. latticeOf, engineOf and draftEngineOf find
+// the state, and Engine.Mutate sends an operation. ask and askFor read a single fact. latticeOf, implOf and draftImplOf find
 // the lattice that the node was started with, and fail if that lattice is of another type. A handle that embeds of[E] or
 // flow.Of[E] tells dataflow graphs that it is a collection of E. The functions sourceKind and kindOf, and their variants for
 // families, create the wire.Kind.
 //
-// Sets, maps, registers and lists store their elements encoded, so that one compiled engine serves all element types. There are
-// two encoded forms, and an elementType has a codec for each:
+// Sets, maps, registers and lists store their elements encoded, so that one non-generic implementation serves all element types.
+// There are two encoded forms, and an elementType has a codec for each:
 //
 //   - The type encoding (elementType.codec) holds the bytes that this build produces for an element. Readers use it.
 //   - The type string (elementType.rawCodec, verbatim) holds the bytes that the writer has produced. Operations and deltas use
@@ -224,7 +224,7 @@ package variable
 // The files are organized as follows:
 //
 //	declarations, handles   variable.go, of.go, handles.go, and a file for each of set, map, register, counters, text, list
-//	typed to encoded        encoding.go, the files *_engine.go, values.go, mask.go
+//	typed to encoded        encoding.go, the files *_impl.go, values.go, mask.go
 //	merging by field        map_update.go, map_patch.go, map_record.go, map_refused.go
 //	the replica's side      lattice.go, operations.go, draft_lattice.go, admission.go, device_ops.go, restamp.go
 //	reads                   partial_read.go, watch.go, watch_handles.go, await.go, consistency.go
@@ -244,7 +244,6 @@ package variable
 //   - A graph is a dataflow graph. A feed (flow.Feed) turns the deltas of a variable into changes of the graph's input.
 //   - A migration converts a value between versions of its type: see "Values" above.
 //   - A record of a map with MergeFields is the struct under one key, whose fields merge separately.
-//   - A trial run decodes or applies an operation only to inspect it, and discards the result.
 //   - Functions whose names begin with put or consume encode and decode a struct. They are generated, in format_gen.go.
 //   - A hook is the function Config.Authorize. Like a rule, it decides whether a client or a device may make a write.
 //   - A dot identifies one addition by an actor and a counter. A state's context (crdt.Context) contains all dots that the state
@@ -260,8 +259,8 @@ package variable
 //   - The writer state is the private data that an actor stores about a variable: its minter, its row of a counter, or its part
 //     of the state. Effect takes the old writer state and returns the new one.
 //   - A draft is a delta that was created under a placeholder identity. It serves as an operation.
-//   - An engine is the part of a type that works on encodings or on values of type any, so that Go compiles it only once. The
-//     field base.engine is something else: the wire.Engine of a place.
+//   - The interfaces whose names end in Impl erase types: they work on encodings or on values of type any, so that Go compiles
+//     the code behind them only once.
 //   - An encoding is an element, a key or a value as this build encodes it.
 //   - A mask lists the fields of an element that a build knows.
 //   - A partial read (wire.Question) asks for a single fact, which the replica sends instead of its state.
@@ -275,4 +274,4 @@ package variable
 //     run (crdt.Run) is a range of consecutive ids. A crdt.Shape lists the positions, contents and deleted ids of an edit. The
 //     writer's id allocator (crdt.Pen) assigns the ids, and its signature in the edit proves that the writer may use them.
 //   - JoinTrace is a CRDT's Join that also reports the added and the removed items to callbacks.
-//   - Package meter counts the memory that untrusted bytes take, while a node decodes them in a trial run.
+//   - Package meter counts the memory that untrusted bytes take, while a node decodes them in a dry run.

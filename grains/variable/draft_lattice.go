@@ -10,7 +10,7 @@ import (
 )
 
 // This is the replica's side of variables whose operations are drafts: deltas that a caller has created under a placeholder
-// identity (draft_engine.go). It serves [Of] and most types that have no operations of their own. crdt.Observe prepares a draft.
+// identity (draft_impl.go). It serves [Of] and most types that have no operations of their own. crdt.Observe prepares a draft.
 // crdt.Effect applies it, by replacing the placeholders with the actor's id and dots. For a type that is not a crdt.Operation,
 // the draft already is the delta. The actor is the replica, ledger or device that applies the draft, and its minter allocates its
 // dots.
@@ -82,7 +82,7 @@ func newDraftLattice[L crdt.Lattice[L]](codec wire.Codec[L]) *draftLattice[L] {
 		},
 	}
 
-	l.handleEngine = &typedDraftEngine[L]{lattice: l}
+	l.handleImpl = &typedDraftImpl[L]{lattice: l}
 	return l
 }
 

@@ -16,8 +16,8 @@ import (
 )
 
 // Go compiles generic code again in each package that instantiates it, or that can reach it through a field or a method. So the
-// non-generic implementations (engines) of sets, maps and registers are compiled once, here, for encoded elements. A typed handle
-// encodes and decodes at its boundary, and knows its engine only by an interface that mentions no state type.
+// non-generic implementations of sets, maps and registers are compiled once, here, for encoded elements. A typed handle
+// encodes and decodes at its boundary, and knows its implementation only by an interface that mentions no state type.
 
 // encoding is an element, a key or a value as this build encodes it. Values that this build cannot distinguish have the same
 // encoding. If the writer's build has produced different bytes, the state keeps those too: see [crdt.Codec].
@@ -51,7 +51,7 @@ type elementType struct {
 	migrated bool
 }
 
-// elementTypeOf wraps a typed codec in an elementType, so that engines can use it without the type parameter.
+// elementTypeOf wraps a typed codec in an elementType, so that non-generic code can use it without the type parameter.
 //
 //go:noinline
 func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
@@ -195,9 +195,9 @@ func decodeEach[E any](codec wire.Codec[E], encodings []encoding) iter.Seq[E] {
 	}
 }
 
-// engine is the lattice of a variable that holds encodings, as its typed handle sees it. The elements are those that dataflow
-// graphs see: for a map, its entries.
-type engine interface {
+// encodedImpl is the lattice of a variable that holds encodings, as its typed handle sees it. The elements are those that
+// dataflow graphs see: for a map, its entries.
+type encodedImpl interface {
 	wire.Lattice
 	// declared returns the name of the type in package crdt, and the typed codecs: a wire.Codec, or an entryCodec.
 	declared() (name string, codecs any)
@@ -205,30 +205,30 @@ type engine interface {
 	joinAndDiff(h base, dest wire.Object, delta []byte, report func(e encoding, weight int, timestamp int64)) error
 }
 
-// collectionEngine is the engine of a set or a map.
-type collectionEngine interface {
-	engine
+// collectionImpl is the non-generic implementation of a set or a map.
+type collectionImpl interface {
+	encodedImpl
 	watch(ctx context.Context, h base, cursor *Cursor) iter.Seq2[Change[encoding], error]
 }
 
-// declared implements engine.
+// declared implements encodedImpl.
 func (t *typedLattice[L, O]) declared() (name string, codecs any) { return t.name, t.codecs }
 
 // Codecs returns the typed codecs of a state that holds encodings, and otherwise nil. Package cluster/internal/front, which
 // serves variables as JSON, learns the types from them.
 func (o *object[L, O]) Codecs() any { return o.lattice.codecs }
 
-// engineOf returns the engine of a handle's variable on this node, and its typed codecs. It fails with a *typeMismatchError
-// unless the variable was declared as the type crdt.<name>, with codecs of type C.
+// implOf returns the implementation of a handle's variable on this node, and its typed codecs. It fails with a
+// *typeMismatchError unless the variable was declared as the type crdt.<name>, with codecs of type C.
 //
 //go:noinline
-func engineOf[L engine, C any](h base, name string) (l L, codecs C, err error) {
+func implOf[L encodedImpl, C any](h base, name string) (l L, codecs C, err error) {
 	hosted, err := hostedLattice(h)
 	if err != nil {
 		return l, codecs, err
 	}
 
-	l, codecs, ok := engineAs[L, C](hosted)
+	l, codecs, ok := implAs[L, C](hosted)
 	if ok {
 		if declaredName, _ := l.declared(); declaredName == name {
 			return l, codecs, nil
@@ -238,8 +238,8 @@ func engineOf[L engine, C any](h base, name string) (l L, codecs C, err error) {
 	return l, codecs, &typeMismatchError{h.id, stateName(name, reflect.TypeOf((*C)(nil)).Elem()), stateType(hosted)}
 }
 
-// engineAs returns a lattice as an engine, if it is an L and its typed codecs are a C.
-func engineAs[L engine, C any](lattice wire.Lattice) (l L, codecs C, ok bool) {
+// implAs returns a lattice as an L, if it is one and its typed codecs are a C.
+func implAs[L encodedImpl, C any](lattice wire.Lattice) (l L, codecs C, ok bool) {
 	l, ok = lattice.(L)
 	if ok {
 		_, typed := l.declared()

@@ -56,7 +56,7 @@ func Draft(ctx context.Context, p Place, id wire.ID) *crdt.Minter {
 	return newBase(p, id).idAllocator(ctx).Draft()
 }
 
-// Sequences returns what an operation does to texts and lists. It applies the operation in a trial run, under a random device id.
+// Sequences returns what an operation does to texts and lists. It applies the operation in a dry run, under a random device id.
 // The result is zero if that fails.
 func (t *typedLattice[L, O]) Sequences(op []byte) crdt.Findings {
 	if !t.hasSequences {
@@ -66,9 +66,9 @@ func (t *typedLattice[L, O]) Sequences(op []byte) crdt.Findings {
 	var dotMapping crdt.Naming
 
 	// Actor ids from crdt.FirstOpening on belong to devices. This id is random, because a writer who knew it could craft an
-	// operation that fails only in the trial run.
-	trialActor := crdt.FirstOpening | crdt.Actor(newSeed()>>2)
-	if _, _, err := t.EffectAs(trialActor, nil, op, &dotMapping); err != nil {
+	// operation that fails only in the dry run.
+	dryRunActor := crdt.FirstOpening | crdt.Actor(newSeed()>>2)
+	if _, _, err := t.EffectAs(dryRunActor, nil, op, &dotMapping); err != nil {
 		return crdt.Findings{}
 	}
 

@@ -21,13 +21,13 @@ import (
 type typedLattice[L crdt.Lattice[L], O any] struct {
 	states wire.Codec[L]
 	ops    wire.Codec[O]
-	// name and codecs are set if the states hold encodings: see the interface engine. print then replaces the states' String
+	// name and codecs are set if the states hold encodings: see the interface encodedImpl. print then replaces the states' String
 	// method.
 	name   string
 	codecs any
 	print  func(L) string
-	// handleEngine is the engine through which a [Handle] reaches the lattice. It is nil unless the operations are drafts.
-	handleEngine draftEngine
+	// handleImpl is the implementation through which a [Handle] reaches the lattice. It is nil unless the operations are drafts.
+	handleImpl draftImpl
 	// toTyped converts a state to the form that a [Handle] exposes. It is nil if a Handle exposes the state itself.
 	toTyped func(L) any
 	// hasContent reports whether a reader would see anything in the state.
@@ -178,7 +178,7 @@ func (t *typedLattice[L, O]) With(state wire.Object, ops [][]byte) (wire.Object,
 	var writerState []byte
 	var opIDs wire.ChangeNames
 	for _, op := range ops {
-		delta, newWriterState, err := t.EffectAfter(crdt.BlockActor, writerState, op, trialPast{o, opIDs.Next(op)})
+		delta, newWriterState, err := t.EffectAfter(crdt.BlockActor, writerState, op, dryRunPast{o, opIDs.Next(op)})
 		if errors.As(err, new(*crdt.NoRights)) {
 			continue // writerState does not include the rights of transactions to a bounded counter; the ledger checks those at the commit
 		}
@@ -197,18 +197,18 @@ func (t *typedLattice[L, O]) With(state wire.Object, ops [][]byte) (wire.Object,
 	return o, nil
 }
 
-// trialPast is the wire.Past of an operation during a trial run of its transaction before the commit. state is the variable with
+// dryRunPast is the wire.Past of an operation during a dry run of its transaction before the commit. state is the variable with
 // the transaction's earlier operations applied, and change is the number that identifies the operation within the transaction
 // (wire.ChangeNames).
-type trialPast struct {
+type dryRunPast struct {
 	state  wire.Object
 	change uint64
 }
 
-func (p trialPast) States() ([]wire.Object, error) { return []wire.Object{p.state}, nil }
-func (p trialPast) Changed() (bool, error)         { return false, nil }
-func (p trialPast) Change() uint64                 { return p.change }
-func (p trialPast) Before(uint64) ([]byte, bool)   { return nil, false }
+func (p dryRunPast) States() ([]wire.Object, error) { return []wire.Object{p.state}, nil }
+func (p dryRunPast) Changed() (bool, error)         { return false, nil }
+func (p dryRunPast) Change() uint64                 { return p.change }
+func (p dryRunPast) Before(uint64) ([]byte, bool)   { return nil, false }
 
 // prepareMinter sets up m for an operation that may have observed dots of earlier operations of its transaction or its device.
 // Those dots were provisional, and m has to translate them. decode decodes a minter from a writer state. Call done after the

@@ -14,7 +14,7 @@ import (
 
 // This file has the typed handles of List and MovableList, which share listHandle. Most changes go through edit: it prepares a
 // delta on the state at the nearest replica, without a copy, and sends that delta (sequence.go). Append and Watch go through the
-// listEngine (list_engine.go), which works on encoded elements. If its place is an edge.Refusal, a handle shows only a device's
+// listImpl (list_impl.go), which works on encoded elements. If its place is an edge.Refusal, a handle shows only a device's
 // refused change.
 
 // ListHandle is a handle on a list that several writers edit at once. It may hold equal elements.
@@ -96,8 +96,8 @@ type listHandle[L anyList[L, E], E any] struct {
 	Handle[L]
 }
 
-// listEngine is the part of a list's engine that works on encodings, without the Go type of the elements.
-type listEngine interface {
+// listImpl is the part of a list's implementation that works on encodings, without the Go type of the elements.
+type listImpl interface {
 	append(ctx context.Context, h base, elements []encoding) error
 	watchEdits(ctx context.Context, h base, cursor *Cursor) iter.Seq2[[]crdt.ListChange[encoding], error]
 	// codec returns the typed codec.
@@ -105,13 +105,13 @@ type listEngine interface {
 }
 
 //go:noinline
-func (h *listHandle[L, E]) open() (l listEngine, elem wire.Codec[E], err error) {
-	d, err := draftEngineOf(h.base, reflect.TypeOf((*L)(nil)).Elem())
+func (h *listHandle[L, E]) open() (l listImpl, elem wire.Codec[E], err error) {
+	d, err := draftImplOf(h.base, reflect.TypeOf((*L)(nil)).Elem())
 	if err != nil {
 		return nil, elem, err
 	}
 
-	l, ok := d.(listEngine)
+	l, ok := d.(listImpl)
 	if !ok {
 		return nil, elem, &typeMismatchError{h.id, "a list", "variable.Of"}
 	}

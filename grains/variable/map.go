@@ -61,9 +61,9 @@ type mapWrite struct {
 	timestamp  int64
 }
 
-// mapEngine is the non-generic implementation of a Map: see encoding.go.
-type mapEngine interface {
-	collectionEngine
+// mapImpl is the non-generic implementation of a Map: see encoding.go.
+type mapImpl interface {
+	collectionImpl
 	write(ctx context.Context, h base, all ...mapWrite) error
 	get(ctx context.Context, h base, key encoding) (optional, error)
 	all(ctx context.Context, h base) ([]encodedEntry, error)
@@ -78,14 +78,14 @@ type mapEngine interface {
 	describeUpdates(request *wire.Asked) ([]encodedPatch, error)
 }
 
-// mapType is the name of a Map's CRDT, for engineOf. The handle's methods call engineOf themselves, because a helper method
+// mapType is the name of a Map's CRDT, for implOf. The handle's methods call implOf themselves, because a helper method
 // would be compiled again for each type of map.
 const mapType = "RegisterMap"
 
 // Set writes v under k. With [MergeFields] it creates a new record (a struct whose fields merge separately), to which updates of
 // the key's previous record do not apply.
 func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
-	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
+	l, codec, err := implOf[mapImpl, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 // cannot be sent to a node that has no copy of the map. So clients, and silos that are not replicas, cannot call Get or Update
 // for it. Replicas and devices still can. Patch and updates by HTTP work everywhere, and can shorten the record.
 func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) error {
-	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
+	l, codec, err := implOf[mapImpl, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) er
 
 // Remove removes the keys and their values. If a key is set concurrently, the later timestamp wins.
 func (h *MapHandle[K, V]) Remove(ctx context.Context, k ...K) error {
-	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
+	l, codec, err := implOf[mapImpl, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func (h *MapHandle[K, V]) Remove(ctx context.Context, k ...K) error {
 
 // Get returns the value of k. held is false if there is none.
 func (h *MapHandle[K, V]) Get(ctx context.Context, k K) (v V, held bool, err error) {
-	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
+	l, codec, err := implOf[mapImpl, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return v, false, err
 	}
@@ -169,7 +169,7 @@ func (h *MapHandle[K, V]) Get(ctx context.Context, k K) (v V, held bool, err err
 // All returns a copy of the entries, as they are now, in an order that is the same for equal maps.
 func (h *MapHandle[K, V]) All(ctx context.Context) (iter.Seq2[K, V], error) {
 	var all []encodedEntry
-	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
+	l, codec, err := implOf[mapImpl, entryCodec[K, V]](h.base, mapType)
 	if err == nil {
 		all, err = l.all(ctx, h.base)
 	}

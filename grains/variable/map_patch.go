@@ -70,7 +70,7 @@ var errNoField = errors.New("an assignment names no field: make it with variable
 // Everything else is as for Update: where it works, how it merges, and how devices handle a refusal. Rules and hooks see all given
 // fields as changed, so rules.Update must allow each of them.
 func (h *MapHandle[K, V]) Patch(ctx context.Context, k K, fields ...Assignment[V]) error {
-	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
+	l, codec, err := implOf[mapImpl, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is what MergeFields adds to the implementation of a Map (map_engine.go); crdt.NewMergingMap has the lattice. An update
+// This is what MergeFields adds to the implementation of a Map (map_impl.go); crdt.NewMergingMap has the lattice. An update
 // takes two steps. record reads the id of the MapHandle.Set that has created the record (crdt.RecordID), and as much of the value
 // as is needed (map_record.go). update or patch then sends the fields with that id, so the replica that gets the write need not
 // have the record.

@@ -141,13 +141,13 @@ func joinInto[L any](h base, dest wire.Object, delta []byte, join func(state, de
 }
 
 // joinAndDiffEncoded implements MoveSource.joinAndDiff for a variable that stores its elements encoded (encoding.go).
-func joinAndDiffEncoded[E any](h base, l engine, elem wire.Codec[E], dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
+func joinAndDiffEncoded[E any](h base, l encodedImpl, elem wire.Codec[E], dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
 	return l.joinAndDiff(h, dest, delta, func(e encoding, weight int, timestamp int64) { report(decode(elem, e), e, weight, timestamp) })
 }
 
 // joinAndDiffNamed is joinAndDiffEncoded for a set or a register. name is its type in package crdt.
 func joinAndDiffNamed[E any](h base, name string, dest wire.Object, delta []byte, report func(E, any, int, int64)) error {
-	l, elem, err := engineOf[engine, wire.Codec[E]](h, name)
+	l, elem, err := implOf[encodedImpl, wire.Codec[E]](h, name)
 	if err != nil {
 		return err
 	}
@@ -191,7 +191,7 @@ func (h *ORMapHandle[K, S]) joinAndDiff(dest wire.Object, delta []byte, report f
 }
 
 func (h *MapHandle[K, V]) joinAndDiff(dest wire.Object, delta []byte, report func(flow.Entry[K, V], any, int, int64)) error {
-	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
+	l, codec, err := implOf[mapImpl, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}

@@ -164,7 +164,7 @@ func (h *RegisterHandle[V]) target() (target[V], error) {
 }
 
 func (h *MapHandle[K, V]) target() (target[flow.Entry[K, V]], error) {
-	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
+	l, codec, err := implOf[mapImpl, entryCodec[K, V]](h.base, mapType)
 	split := func(e any) (k, v encoding) {
 		entry := e.(flow.Entry[K, V])
 		return encode(codec.key, entry.Key), encode(codec.value, entry.Value)

@@ -33,9 +33,9 @@ func RegisterKindBy[K comparable, V any](f Family[K, *RegisterHandle[V]], value 
 	return sourceKindBy(f, rowCodec(value), newRegister(value, elementTypeOf(value)))
 }
 
-// registerEngine is the non-generic implementation of a Register: see encoding.go.
-type registerEngine interface {
-	engine
+// registerImpl is the non-generic implementation of a Register: see encoding.go.
+type registerImpl interface {
+	encodedImpl
 	// set writes a value. timestamp is 0, or the negated timestamp of a write by dataflow.Move: see chooseTimestamp.
 	set(ctx context.Context, h base, v encoding, timestamp int64) error
 	value(ctx context.Context, h base) (optional, error)
@@ -59,8 +59,8 @@ func decodeOptional[V any](codec wire.Codec[V], o optional) (v V) {
 	return v
 }
 
-func (h *RegisterHandle[V]) open() (registerEngine, wire.Codec[V], error) {
-	return engineOf[registerEngine, wire.Codec[V]](h.base, "Register")
+func (h *RegisterHandle[V]) open() (registerImpl, wire.Codec[V], error) {
+	return implOf[registerImpl, wire.Codec[V]](h.base, "Register")
 }
 
 // Set writes v. Its timestamp is later than that of the nearest replica's current value, regardless of that replica's clock.

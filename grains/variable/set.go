@@ -32,8 +32,8 @@ func SetKindBy[K, E comparable](f Family[K, *SetHandle[E]], elem wire.Codec[E]) 
 	return sourceKindBy(f, elem, newSet(elem, elementTypeOf(elem)))
 }
 
-func (s *SetHandle[E]) open() (addWinsEngine, wire.Codec[E], error) {
-	return engineOf[addWinsEngine, wire.Codec[E]](s.base, "Set")
+func (s *SetHandle[E]) open() (addWinsImpl, wire.Codec[E], error) {
+	return implOf[addWinsImpl, wire.Codec[E]](s.base, "Set")
 }
 
 // Add adds elements. Elements that are already in the set are added again, so that a concurrent removal does not
@@ -128,9 +128,9 @@ func (h *RWSetHandle[E]) Contains(ctx context.Context, e E) (held bool, err erro
 	return setContains(ctx, h.base, "RWSet", e)
 }
 
-// setEngine is the non-generic implementation of a Set or an RWSet: see encoding.go.
-type setEngine interface {
-	collectionEngine
+// setImpl is the non-generic implementation of a Set or an RWSet: see encoding.go.
+type setImpl interface {
+	collectionImpl
 	change(ctx context.Context, h base, add, remove []encoding) error
 	all(ctx context.Context, h base) ([]encoding, error)
 	contains(ctx context.Context, h base, e encoding) (bool, error)
@@ -138,15 +138,15 @@ type setEngine interface {
 	describeWrite(ctx context.Context, request *wire.Asked) (added, removed []encoding, err error)
 }
 
-// addWinsEngine adds the methods that only a Set has.
-type addWinsEngine interface {
-	setEngine
+// addWinsImpl adds the methods that only a Set has.
+type addWinsImpl interface {
+	setImpl
 	len(ctx context.Context, h base) (int, error)
 	assign(ctx context.Context, h base, elements []encoding) error
 }
 
 func changeSet[E any](ctx context.Context, h base, name string, add, remove []E) error {
-	l, elem, err := engineOf[setEngine, wire.Codec[E]](h, name)
+	l, elem, err := implOf[setImpl, wire.Codec[E]](h, name)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func changeSet[E any](ctx context.Context, h base, name string, add, remove []E)
 
 func allOfSet[E any](ctx context.Context, h base, name string) (iter.Seq[E], error) {
 	var all []encoding
-	l, elem, err := engineOf[setEngine, wire.Codec[E]](h, name)
+	l, elem, err := implOf[setImpl, wire.Codec[E]](h, name)
 	if err == nil {
 		all, err = l.all(ctx, h)
 	}
@@ -164,7 +164,7 @@ func allOfSet[E any](ctx context.Context, h base, name string) (iter.Seq[E], err
 }
 
 func setContains[E any](ctx context.Context, h base, name string, e E) (bool, error) {
-	l, elem, err := engineOf[setEngine, wire.Codec[E]](h, name)
+	l, elem, err := implOf[setImpl, wire.Codec[E]](h, name)
 	if err != nil {
 		return false, err
 	}

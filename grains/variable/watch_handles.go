@@ -62,7 +62,7 @@ func failedWatch[V any](err error) iter.Seq2[V, error] {
 }
 
 func watchSet[E any](ctx context.Context, h base, name string, cursor *Cursor) iter.Seq2[Change[E], error] {
-	l, elem, err := engineOf[setEngine, wire.Codec[E]](h, name)
+	l, elem, err := implOf[setImpl, wire.Codec[E]](h, name)
 	if err != nil {
 		return failedWatch[Change[E]](err)
 	}
@@ -84,7 +84,7 @@ func identity[L any](l L) L { return l }
 //
 //go:noinline
 func (h *Handle[L]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[L, error] {
-	d, err := draftEngineOf(h.base, reflect.TypeOf((*L)(nil)).Elem())
+	d, err := draftImplOf(h.base, reflect.TypeOf((*L)(nil)).Elem())
 	if err != nil {
 		return failedWatch[L](err)
 	}
@@ -180,7 +180,7 @@ func (h *GSetHandle[E]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[Cha
 // Watch yields the entries that enter and leave the map; see [Cursor]. A key that is set again is in both lists: apply
 // Removed first.
 func (h *MapHandle[K, V]) Watch(ctx context.Context, cursor *Cursor) iter.Seq2[Change[flow.Entry[K, V]], error] {
-	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
+	l, codec, err := implOf[mapImpl, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return failedWatch[Change[flow.Entry[K, V]]](err)
 	}

@@ -63,7 +63,7 @@
 //   - Lane, in exported names, means serial execution of conflicting transactions.
 //   - A claim is the record with the fencing token of the silo that may save the grains of a slot.
 //   - The location of a kind ([HomeOf]) records which provider has its states. A provider's id is a random name that is stored in
-//     that provider. The enrolment of a kind records which silos are configured to move its states.
+//     that provider. The registration of a kind records which silos are configured to move its states.
 //   - If commit.Router.Whole is set, a grain's ledger also holds its saved states, journals and reminders. A saved state is a
 //     grains.State, which is stored outside transactions.
 //   - A field named faults holds switches that only tests turn on.
@@ -156,7 +156,7 @@
 // # Moves between providers
 //
 // A [Move] removes each value from the old provider once it has copied it. So a value that is still there is always the current
-// one, a cleared value needs no tombstone, and the move can be reversed halfway. Each silo enrols in the ledger before it first
+// one, a cleared value needs no tombstone, and the move can be reversed halfway. Each silo registers in the ledger before it first
 // loads a kind, so no move begins without taking that silo into account (locations.go).
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md

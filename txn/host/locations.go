@@ -18,18 +18,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file determines which provider has the states of a kind. Providers.resolve calls enrol before the silo's first load or
-// save of the kind. enrol compares the silo's Config.States with two records in ledger 0, the location, which says where the
-// states are, and the enrolment, which lists the silos that are configured to move them. The result is a provider, a Move
+// This file determines which provider has the states of a kind. Providers.resolve calls registerSilo before the silo's first load or
+// save of the kind. registerSilo compares the silo's Config.States with two records in ledger 0, the location, which says where the
+// states are, and the registration, which lists the silos that are configured to move them. The result is a provider, a Move
 // (move.go), or a *Misplaced error.
 //
 // A move has three steps. Each is a compare-and-swap on both records, so no silo decides based on stale values:
 //
-//  1. Each silo with a state.Move enrols as a migrating silo, with its plan (movePlan, which is unrelated to the plan of a
+//  1. Each silo with a state.Move registers as a migrating silo, with its plan (movePlan, which is unrelated to the plan of a
 //     transaction). Its grains keep using the old provider.
-//  2. When all members that host the kind have enrolled with the same plan, the location becomes "moving". From then on locate
+//  2. When all members that host the kind have registered with the same plan, the location becomes "moving". From then on locate
 //     refuses a silo without that Move or its reverse, because such a silo would miss states.
-//  3. When the old provider is empty, Move.Finish sets the location to the new one. It fails if the enrolment's generation
+//  3. When the old provider is empty, Move.Finish sets the location to the new one. It fails if the registration's generation
 //     counter (Round) has changed, because a silo with another plan may have put states there again.
 
 // The first load of a kind records in the ledger where its durable state is: its location. So a silo that has gained or lost its
@@ -43,7 +43,7 @@ const (
 	inLedger, atProvider, moving = "ledger", "provider", "moving"
 )
 
-// locationKeys returns the keys of a kind's location and of its enrolment. The enrolment has nothing to do with slots, but it is
+// locationKeys returns the keys of a kind's location and of its registration. The registration has nothing to do with slots, but it is
 // stored under commit.SlotState, because backups omit the records with that state number.
 func locationKeys(kind string) []commit.StateKey {
 	id := wire.NewID(locationsKind, kind)
@@ -64,8 +64,8 @@ func (p *Providers) MayBeOutside(kind string) bool {
 	return location != inLedger && (location != "" || from != state.Ledger)
 }
 
-// enrolment records which silos may use the states of a kind, and which of them would move them.
-type enrolment struct {
+// registration records which silos may use the states of a kind, and which of them would move them.
+type registration struct {
 	// View is the number of a membership that contains every silo that has used the states. A move begins based on this
 	// membership or a later one, so it overlooks no silo.
 	View uint64 `json:"view"`
@@ -73,7 +73,7 @@ type enrolment struct {
 	// without an id is the wrong provider. Before that, it may be the empty provider of a cluster that was bootstrapped from a
 	// backup.
 	Movers map[view.SiloID]migratingSilo `json:"movers,omitempty"`
-	// Round is a generation counter. It grows whenever a migrating silo enrols whose Plan differs from the previous one.
+	// Round is a generation counter. It grows whenever a migrating silo registers whose Plan differs from the previous one.
 	Round uint64   `json:"round,omitempty"`
 	Plan  movePlan `json:"plan,omitzero"`
 }
@@ -105,9 +105,9 @@ func locationAt(storedID string) string {
 }
 
 // changeLocation is Directory.Change for the records of a kind.
-func (p *Providers) changeLocation(ctx context.Context, kind string, f func(location *string, r *enrolment) error) error {
+func (p *Providers) changeLocation(ctx context.Context, kind string, f func(location *string, r *registration) error) error {
 	return p.Change(ctx, locationKeys(kind), func(values [][]byte) (err error) {
-		location, r := string(values[0]), decodeEnrolment(values[1])
+		location, r := string(values[0]), decodeRegistration(values[1])
 		if err := f(&location, &r); err != nil {
 			return err
 		}
@@ -118,16 +118,16 @@ func (p *Providers) changeLocation(ctx context.Context, kind string, f func(loca
 	})
 }
 
-// location returns the records of a kind as the replica has them. The enrolment is not older than the location.
-func (p *Providers) location(kind string) (string, enrolment) {
+// location returns the records of a kind as the replica has them. The registration is not older than the location.
+func (p *Providers) location(kind string) (string, registration) {
 	keys := locationKeys(kind)
 	_, location, _ := p.Ledger.Get(keys[0])
 	_, r, _ := p.Ledger.Get(keys[1])
-	return string(location), decodeEnrolment(r)
+	return string(location), decodeRegistration(r)
 }
 
-func decodeEnrolment(b []byte) (r enrolment) {
-	_ = json.Unmarshal(b, &r) // if the record is missing or invalid, all silos enrol again
+func decodeRegistration(b []byte) (r registration) {
+	_ = json.Unmarshal(b, &r) // if the record is missing or invalid, all silos register again
 	return r
 }
 
@@ -157,12 +157,12 @@ func (p *Providers) Stranded(ctx context.Context, kind string) (bool, error) {
 	return stranded, err
 }
 
-// enrol finds the provider of a kind, and makes sure that no move begins or ends without taking this incarnation of the silo into
+// registerSilo finds the provider of a kind, and makes sure that no move begins or ends without taking this incarnation of the silo into
 // account.
-func (p *Providers) enrol(ctx context.Context, kind string) (provider state.Provider, err error) {
+func (p *Providers) registerSilo(ctx context.Context, kind string) (provider state.Provider, err error) {
 	table := p.membership()
 	self, _ := table.Has(p.Self)
-	err = p.changeLocation(ctx, kind, func(location *string, r *enrolment) error {
+	err = p.changeLocation(ctx, kind, func(location *string, r *registration) error {
 		if *location == "" {
 			*location = atProvider
 			if from, _ := Ends(p.configured, kind); from == state.Ledger {
@@ -180,7 +180,7 @@ func (p *Providers) enrol(ctx context.Context, kind string) (provider state.Prov
 			r.View = table.Number
 		}
 		if m, ok := provider.(*Move); ok {
-			m.enrol(location, r, table)
+			m.registerSilo(location, r, table)
 		}
 
 		return nil
@@ -201,9 +201,9 @@ func (p *Providers) membership() *view.Table {
 	return p.Host.Standing().Table() // Standing tracks which slots this silo may serve
 }
 
-// enrol adds this incarnation to the migrating silos, and drops the migrating silos that have left. It begins the move if all
-// other silos have enrolled.
-func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
+// registerSilo adds this incarnation to the migrating silos, and drops the migrating silos that have left. It begins the move if all
+// other silos have registered.
+func (m *Move) registerSilo(location *string, r *registration, table *view.Table) {
 	maps.DeleteFunc(r.Movers, func(id view.SiloID, _ migratingSilo) bool {
 		_, member := table.Member(id)
 		return !member && table.Number >= r.View
@@ -233,7 +233,7 @@ func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
 // locate returns the provider that finds all states of a kind with that location, or a *Misplaced. from and to are the source
 // and the destination of this silo's state.Move. Without a Move, from is its one provider, and to is nil. Providers are compared
 // by their ids, because a Config cannot tell whether two silos mean the same storage.
-func (p *Providers) locate(ctx context.Context, kind, location string, r enrolment) (state.Provider, error) {
+func (p *Providers) locate(ctx context.Context, kind, location string, r registration) (state.Provider, error) {
 	from, to := Ends(p.configured, kind)
 	words := strings.Fields(location)
 	switch {
@@ -333,7 +333,7 @@ func checkNotCopy(ctx context.Context, kind string, from, to state.Provider) err
 }
 
 // locateWithoutMove is locate for a silo that has one provider for the kind. location is split into its words.
-func (p *Providers) locateWithoutMove(ctx context.Context, kind string, provider state.Provider, location []string, r enrolment) (state.Provider, error) {
+func (p *Providers) locateWithoutMove(ctx context.Context, kind string, provider state.Provider, location []string, r registration) (state.Provider, error) {
 	switch {
 	case location[0] == moving:
 		return nil, &Misplaced{
@@ -348,7 +348,7 @@ func (p *Providers) locateWithoutMove(ctx context.Context, kind string, provider
 	}
 
 	storedID, err := p.providerID(ctx, kind, provider, false)
-	// A provider without an id is accepted until there has been a migrating silo: see enrolment.Movers.
+	// A provider without an id is accepted until there has been a migrating silo: see registration.Movers.
 	if err == nil && storedID != location[1] && (storedID != "" || r.Round > 0) {
 		err = &Misplaced{
 			kind,

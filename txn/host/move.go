@@ -16,7 +16,7 @@ import (
 // This file moves the states of a kind between providers while grains use them. Providers.locate returns a Move if Config.States
 // has a state.Move that is not done. Each load then moves the grain's values. The backfill (cluster/internal/backfill), a
 // background pass over all stored states of the kind, calls Advance, empties the old provider, and calls Finish. The progress is
-// in the kind's location and in its enrolment, the list of the silos that are configured for the move: see locations.go.
+// in the kind's location and in its registration, the list of the silos that are configured for the move: see locations.go.
 
 // Move is the provider of a kind whose states are moving from one provider to another.
 //
@@ -185,9 +185,9 @@ func (m *Move) From() state.Provider { return m.from }
 // To returns the new provider.
 func (m *Move) To() state.Provider { return m.to }
 
-// unenrolledSilos returns the addresses of the members that may use the states, and have not enrolled with this plan in their
+// unregisteredSilos returns the addresses of the members that may use the states, and have not registered with this plan in their
 // current incarnation.
-func (m *Move) unenrolledSilos(r enrolment, table *view.Table) (addrs []string) {
+func (m *Move) unregisteredSilos(r registration, table *view.Table) (addrs []string) {
 	for i := range table.Members {
 		member := &table.Members[i]
 		if (member.Alive() || member.Voter) && member.Hosts(m.kind) && r.Movers[member.ID] != (migratingSilo{member.Incarnation, m.plan}) {
@@ -200,17 +200,17 @@ func (m *Move) unenrolledSilos(r enrolment, table *view.Table) (addrs []string) 
 
 // begin sets the location to "moving" if all silos that may use the states have the same plan. A membership table that is older
 // than the one numbered r.View may lack such a silo, so it decides nothing.
-func (m *Move) begin(location *string, r *enrolment, table *view.Table) {
-	if *location != locationAt(m.plan.To) && table.Number >= r.View && len(m.unenrolledSilos(*r, table)) == 0 {
+func (m *Move) begin(location *string, r *registration, table *view.Table) {
+	if *location != locationAt(m.plan.To) && table.Number >= r.View && len(m.unregisteredSilos(*r, table)) == 0 {
 		*location = m.plan.movingLocation()
 	}
 }
 
 // Stage describes the progress of a move.
 type Stage struct {
-	// Others are the addresses of the silos that have another Config.States, or have not enrolled yet.
+	// Others are the addresses of the silos that have another Config.States, or have not registered yet.
 	Others []string
-	// Round is the generation of the enrolment. It is 0 unless all silos move values, and none creates values at the old
+	// Round is the generation of the registration. It is 0 unless all silos move values, and none creates values at the old
 	// provider. It changes if a silo may have created values there.
 	Round uint64
 	Done  bool
@@ -219,9 +219,9 @@ type Stage struct {
 // Advance begins the move if it may, and returns its progress.
 func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
 	table := m.providers.membership()
-	err = m.providers.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
+	err = m.providers.changeLocation(ctx, m.kind, func(location *string, r *registration) error {
 		m.begin(location, r, table)
-		s = (Stage{Others: m.unenrolledSilos(*r, table)})
+		s = (Stage{Others: m.unregisteredSilos(*r, table)})
 		if *location == m.plan.movingLocation() && table.Number >= r.View && len(s.Others) == 0 {
 			s.Round = r.Round
 		}
@@ -244,11 +244,11 @@ func (m *Move) Advance(ctx context.Context) (s Stage, err error) {
 
 var errGenerationChanged = errors.New("a silo with another state.Move has started")
 
-// Finish ends the move, after the old provider was emptied under the given generation of the enrolment (Stage.Round).
+// Finish ends the move, after the old provider was emptied under the given generation of the registration (Stage.Round).
 func (m *Move) Finish(ctx context.Context, generation uint64) error {
 	defer m.refreshStatus()
 
-	return m.providers.changeLocation(ctx, m.kind, func(location *string, r *enrolment) error {
+	return m.providers.changeLocation(ctx, m.kind, func(location *string, r *registration) error {
 		if r.Round != generation {
 			return errGenerationChanged
 		}

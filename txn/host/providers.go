@@ -97,8 +97,8 @@ func (p *Providers) resolutionOf(kind string) *resolution {
 	return known.(*resolution)
 }
 
-// resolve returns the provider of a kind. One caller at a time calls enrol, which records this silo's use of the kind in the
-// ledger. After a success r.resolving stays locked, so nobody enrols again. After a failure the next caller tries.
+// resolve returns the provider of a kind. One caller at a time calls registerSilo, which records this silo's use of the kind in the
+// ledger. After a success r.resolving stays locked, so nobody registers again. After a failure the next caller tries.
 func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (state.Provider, error) {
 	select {
 	case <-r.resolved:
@@ -117,7 +117,7 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 	case r.resolving <- struct{}{}:
 	}
 
-	provider, err := p.enrol(ctx, kind)
+	provider, err := p.registerSilo(ctx, kind)
 	if err != nil {
 		<-r.resolving
 		if !errors.As(err, new(*Misplaced)) {

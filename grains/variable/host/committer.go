@@ -286,12 +286,12 @@ func (c *committer) compact(batch []*entry) error {
 			continue
 		}
 
-		// An empty variable becomes a candidate for unloading. A small one becomes a candidate for packing (keeping it encoded in
-		// memory), unless it arrived packed.
+		// An empty variable becomes a candidate for unloading. A small one becomes a candidate for being kept encoded in
+		// memory, unless it has stayed encoded since it arrived.
 		v.writtenInBatch = false
 		if v.empty() {
 			c.table.emptied.add(v)
-		} else if e.packed.hash == 0 && v.base <= maxPackedBytes && !v.large.Load() {
+		} else if e.stateSummary.hash == 0 && v.base <= maxEncodedBytes && !v.large.Load() {
 			c.table.written.add(v)
 		}
 

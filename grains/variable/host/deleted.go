@@ -200,7 +200,7 @@ func (t *table) remove(id wire.ID) {
 
 	v.dropUnlogged()
 	v.decoded = nil
-	v.packed = nil
+	v.encodedBytes = nil
 	v.hashed = false
 	v.nonEmpty = false
 }

@@ -54,8 +54,8 @@
 //     (the totals that this store has contributed).
 //   - A variable is stored as a base state and a log of deltas. To log a delta is to write it to the store. An unlogged delta
 //     came from the ledger, and is not in the store yet.
-//   - A packed variable is in memory, but encoded. An unloaded variable is only in the store, and has a stub in memory, which
-//     holds its hash and whether it is empty. A variable is large if its stored size exceeds largeBytes.
+//   - An unloaded variable is only in the store, and has a stub in memory, which holds its hash and whether it is empty.
+//     A variable is large if its stored size exceeds largeBytes.
 //   - A position is an index in the ledger's log. A silo omits a delta of the ledger if it skips the delta because it does not
 //     hold the variable. The field Position of a [Progress] is something else: a count of fsyncs.
 //   - A host is unverified ([Config.OnTrial]) from its start until its silo has checked that the directory is not an outdated

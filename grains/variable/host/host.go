@@ -188,7 +188,7 @@ func (h *Host) runTicker(ctx context.Context) {
 		}
 
 		h.unloader.schedule()
-		h.table.packIdle(packAfter)
+		h.table.encodeIdle(encodeAfter)
 		h.table.sweep()
 		h.replicator.tick()
 	}

@@ -49,7 +49,7 @@ type queue struct {
 type entry struct {
 	variable     *variable // nil for a barrier, which has no delta and is done when all earlier entries of its list are durable
 	delta        []byte
-	packed       summary    // the summary of delta as a state, if it may stay encoded: see variable_packed.go
+	stateSummary summary    // the summary of delta as a state, if it may stay encoded: see variable_encoded.go
 	writerState  []byte     // the variable's new writer state, or nil if it is unchanged
 	receipt      string     // the idempotency id of the write, or ""
 	noveltySeq   uint64     // the replica.Machine's number for a delta that it has already joined; if 0, the delta is joined once it is durable

@@ -24,7 +24,7 @@ type table struct {
 
 	active  idleList                              // all variables in memory
 	emptied idleList                              // the variables that were empty after their last write
-	written idleList                              // the small variables that have been decoded since they were written: see variable_packed.go
+	written idleList                              // the small variables that have been decoded since they were written: see variable_encoded.go
 	fetch   func(wire.ID, wire.Lattice) *variable // reads an unloaded variable from the store
 	readErr atomic.Pointer[error]                 // see err
 	deleted tombstones

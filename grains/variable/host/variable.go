@@ -16,15 +16,15 @@ type variable struct {
 	id      wire.ID
 	lattice wire.Lattice
 
-	mu          sync.Mutex
-	decoded     wire.Object    // nil before its first use, and while it is packed (kept encoded): see variable_packed.go
-	packed      []byte         // the encoded state while decoded is nil; nil if the state is empty
-	writerState []byte         // this store's private data, such as its dot counter, as of the last write that is queued
-	unlogged    *unloggedDelta // the newest delta of the ledger that is not in the store: see ledger_unlogged.go
-	hash        uint64         // the cached hash of the object
-	unjoined    int32          // how many of the newest unlogged deltas the object lacks
-	hashed      bool           // hash is up to date
-	nonEmpty    bool           // the object is known to be non-empty, so a listing of keys need not inspect it
+	mu           sync.Mutex
+	decoded      wire.Object    // nil before its first use, and while the state is kept encoded: see variable_encoded.go
+	encodedBytes []byte         // the encoded state while decoded is nil; nil if the state is empty
+	writerState  []byte         // this store's private data, such as its dot counter, as of the last write that is queued
+	unlogged     *unloggedDelta // the newest delta of the ledger that is not in the store: see ledger_unlogged.go
+	hash         uint64         // the cached hash of the object
+	unjoined     int32          // how many of the newest unlogged deltas the object lacks
+	hashed       bool           // hash is up to date
+	nonEmpty     bool           // the object is known to be non-empty, so a listing of keys need not inspect it
 
 	unloaded atomic.Bool   // the variable has left the table, which creates a new one when needed; set under mu
 	large    atomic.Bool   // its stored size exceeds largeBytes
@@ -61,17 +61,17 @@ func (v *variable) use(f func(wire.Object)) {
 }
 
 // Join, Hash, Digest, Since, Pieces and State implement the methods of wire.Object. Of these, only a Join that brings something
-// new unpacks a packed variable. peek decodes a temporary copy, and object keeps the variable decoded (variable_packed.go).
+// new replaces encodedBytes by an object. peek decodes a temporary copy, and object keeps the variable decoded (variable_encoded.go).
 func (v *variable) Join(delta []byte) ([]byte, error) {
 	v.lock()
 	defer v.mu.Unlock()
 
-	if v.packed != nil { // a delta with nothing new leaves the variable packed
+	if v.encodedBytes != nil { // a delta with nothing new leaves the state encoded
 		o := v.peek()
 		novelty, err := o.Join(delta)
 		if len(novelty) > 0 {
 			v.decoded = o
-			v.packed = nil
+			v.encodedBytes = nil
 			v.hashed = false
 			v.nonEmpty = false
 		}
@@ -126,8 +126,8 @@ func (v *variable) State() []byte {
 	v.lock()
 	defer v.mu.Unlock()
 
-	if v.packed != nil {
-		return bytes.Clone(v.packed)
+	if v.encodedBytes != nil {
+		return bytes.Clone(v.encodedBytes)
 	}
 
 	return v.object().State()

@@ -12,13 +12,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is the engine (the non-generic implementation) of a Map: last-writer-wins registers under keys, both held as encodings
+// This is the non-generic implementation of a Map: last-writer-wins registers under keys, both held as encodings
 // (see encoding.go). It implements both the replica's and the caller's side. The replica uses the operations and answers in
 // newMapLattice. The typed handle (map.go), hooks and moves call the methods of mapLattice. Operations carry the writer's bytes,
 // so that they have the same effect in every build. A removal may end with the writer's field mask, and then applies to all keys that
 // the writer cannot distinguish from the named keys (mask.go).
 
-// mapLattice is the wire.Lattice of a Map, and implements mapEngine.
+// mapLattice is the wire.Lattice of a Map, and implements mapImpl.
 type mapLattice struct {
 	typedLattice[*encodedMap, mapOp]
 	elemType *elementType // of the keys

@@ -12,14 +12,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// These are the engines (the non-generic implementations) of Set and RWSet, whose elements are stored as encodings (see
+// These are the non-generic implementations of Set and RWSet, whose elements are stored as encodings (see
 // encoding.go). Each implements both the replica's and the caller's side. The replica uses the operations and answers that
 // newSetLattice and newRWSetLattice put together. The typed handles (set.go), hooks and moves call the methods. Preparing an
 // operation records the dots of the elements that it names; its effect removes those dots, and allocates (mints) new ones. A
 // removal may end with the writer's field mask, and then applies to all elements that the writer cannot distinguish from the named
 // elements (mask.go).
 
-// setLattice is the wire.Lattice of an add-wins set, and implements addWinsEngine.
+// setLattice is the wire.Lattice of an add-wins set, and implements addWinsImpl.
 type setLattice struct {
 	typedLattice[*crdt.Set[encoding], crdt.SetOp[string]]
 	elemType *elementType
@@ -196,7 +196,7 @@ func (l *setLattice) joinAndDiff(h base, dest wire.Object, delta []byte, report 
 	})
 }
 
-// rwSetLattice is the wire.Lattice of a remove-wins set, and implements setEngine.
+// rwSetLattice is the wire.Lattice of a remove-wins set, and implements setImpl.
 type rwSetLattice struct {
 	typedLattice[*crdt.RWSet[encoding], crdt.RWSetOp[string]]
 	elemType *elementType

@@ -14,12 +14,12 @@ import (
 
 // This is the caller's side of a [Handle], on whichever node the application runs. Mutate copies the state, runs the
 // application's change on the copy under a placeholder identity, checks the resulting draft, and sends it as the operation.
-// draft_lattice.go has the replica's side. The methods of Handle pass states as any, with their reflect.Type, and typedDraftEngine
+// draft_lattice.go has the replica's side. The methods of Handle pass states as any, with their reflect.Type, and typedDraftImpl
 // restores the type. So packages that use a Handle compile little generic code.
 
-// draftEngine is the interface that a [Handle] calls. States and deltas are of the type that the handle exposes. The interface
+// draftImpl is the interface that a [Handle] calls. States and deltas are of the type that the handle exposes. The interface
 // names no lattice type, so that a package with a handle does not have to compile one: see encoding.go.
-type draftEngine interface {
+type draftImpl interface {
 	// empty returns an empty state.
 	empty() any
 	decode(op []byte) (draft any, err error)
@@ -34,11 +34,11 @@ type draftEngine interface {
 // draftChange computes the delta of a change to a state. The minter allocates the dots of the change.
 type draftChange func(state any, as *crdt.Minter) (delta any, err error)
 
-func (t *typedLattice[L, O]) draftEngine() draftEngine { return t.handleEngine }
+func (t *typedLattice[L, O]) draftImpl() draftImpl { return t.handleImpl }
 
 // lacksEffect reports whether the type uses drafts that do not implement crdt.Operation, so that the ledger cannot apply its
 // changes.
-func (t *typedLattice[L, O]) lacksEffect() bool { return t.handleEngine != nil && !isOperation[L]() }
+func (t *typedLattice[L, O]) lacksEffect() bool { return t.handleImpl != nil && !isOperation[L]() }
 
 // handleState returns a state in the form that a [Handle] exposes.
 func (t *typedLattice[L, O]) handleState(state L) any {
@@ -55,27 +55,27 @@ func (t *typedLattice[L, O]) handleStateType() reflect.Type {
 	return reflect.TypeOf(t.handleState(zero))
 }
 
-// draftEngineAs returns the engine of a lattice, if its handles expose states of the given type. A nil type matches any type.
-func draftEngineAs(l wire.Lattice, states reflect.Type) (draftEngine, bool) {
+// draftImplAs returns the draftImpl of a lattice, if its handles expose states of the given type. A nil type matches any type.
+func draftImplAs(l wire.Lattice, states reflect.Type) (draftImpl, bool) {
 	typed, ok := l.(interface {
-		draftEngine() draftEngine
+		draftImpl() draftImpl
 		handleStateType() reflect.Type
 	})
-	if !ok || typed.draftEngine() == nil || states != nil && typed.handleStateType() != states {
+	if !ok || typed.draftImpl() == nil || states != nil && typed.handleStateType() != states {
 		return nil, false
 	}
 
-	return typed.draftEngine(), true
+	return typed.draftImpl(), true
 }
 
-// draftEngineOf returns the engine that is registered for a variable on this node.
-func draftEngineOf(h base, states reflect.Type) (draftEngine, error) {
+// draftImplOf returns the draftImpl that is registered for a variable on this node.
+func draftImplOf(h base, states reflect.Type) (draftImpl, error) {
 	l, err := hostedLattice(h)
 	if err != nil {
 		return nil, err
 	}
 
-	d, ok := draftEngineAs(l, states)
+	d, ok := draftImplAs(l, states)
 	if !ok {
 		return nil, &typeMismatchError{h.id, states.String(), stateType(l)}
 	}
@@ -121,7 +121,7 @@ func withUntrackedRead(ctx context.Context) context.Context {
 
 // mutateDraft implements [Handle.Mutate].
 func mutateDraft(ctx context.Context, h base, states reflect.Type, change draftChange) error {
-	d, err := draftEngineOf(h, states)
+	d, err := draftImplOf(h, states)
 	if err != nil {
 		return err
 	}
@@ -135,16 +135,16 @@ func mutateDraft(ctx context.Context, h base, states reflect.Type, change draftC
 
 // joinDraft implements [Handle.Join].
 func joinDraft(ctx context.Context, h base, states reflect.Type, delta any) error {
-	d, err := draftEngineOf(h, states)
+	d, err := draftImplOf(h, states)
 	if err != nil {
 		return err
 	}
 	return d.join(ctx, h, delta)
 }
 
-// editDraft calls draftEngine.edit on the engine of a handle.
+// editDraft calls draftImpl.edit for a handle's variable.
 func editDraft(ctx context.Context, h base, states reflect.Type, prepare draftChange) error {
-	d, err := draftEngineOf(h, states)
+	d, err := draftImplOf(h, states)
 	if err != nil {
 		return err
 	}
@@ -153,21 +153,21 @@ func editDraft(ctx context.Context, h base, states reflect.Type, prepare draftCh
 
 // coversCondition implements [Handle.Covers].
 func coversCondition(h base, states reflect.Type, least any) Condition {
-	d, err := draftEngineOf(h, states)
+	d, err := draftImplOf(h, states)
 	if err != nil {
 		return Condition{func(context.Context) error { return err }}
 	}
 	return d.covers(h, least)
 }
 
-// typedDraftEngine implements draftEngine.
-type typedDraftEngine[L crdt.Lattice[L]] struct {
+// typedDraftImpl implements draftImpl.
+type typedDraftImpl[L crdt.Lattice[L]] struct {
 	lattice *draftLattice[L]
 	// toStored converts a handle's delta to the type that the lattice stores. It is nil if both types are the same.
 	toStored func(typed any) L
 }
 
-func (d *typedDraftEngine[L]) storedForm(typed any) L {
+func (d *typedDraftImpl[L]) storedForm(typed any) L {
 	if d.toStored != nil {
 		return d.toStored(typed)
 	}
@@ -175,35 +175,35 @@ func (d *typedDraftEngine[L]) storedForm(typed any) L {
 }
 
 // adaptChange adapts a handle's change to states and deltas of type L.
-func (d *typedDraftEngine[L]) adaptChange(change draftChange) func(L, *crdt.Minter) (L, error) {
+func (d *typedDraftImpl[L]) adaptChange(change draftChange) func(L, *crdt.Minter) (L, error) {
 	return func(state L, minter *crdt.Minter) (L, error) {
 		delta, err := change(d.lattice.handleState(state), minter)
 		return d.storedForm(delta), err
 	}
 }
 
-func (d *typedDraftEngine[L]) empty() any {
+func (d *typedDraftImpl[L]) empty() any {
 	return d.lattice.handleState(crdt.EmptyState(d.lattice.states))
 }
 
-func (d *typedDraftEngine[L]) decode(op []byte) (any, error) {
+func (d *typedDraftImpl[L]) decode(op []byte) (any, error) {
 	draft, err := d.lattice.ops.Decode(op)
 	return d.lattice.handleState(draft), err
 }
 
-func (d *typedDraftEngine[L]) edit(ctx context.Context, h base, prepare draftChange) error {
+func (d *typedDraftImpl[L]) edit(ctx context.Context, h base, prepare draftChange) error {
 	return edit(ctx, h, d.adaptChange(prepare))
 }
 
-func (d *typedDraftEngine[L]) watch(ctx context.Context, h base, cursor *Cursor) iter.Seq2[any, error] {
+func (d *typedDraftImpl[L]) watch(ctx context.Context, h base, cursor *Cursor) iter.Seq2[any, error] {
 	return watch(ctx, h, cursor, valueStep(d.lattice.handleState))
 }
 
-func (d *typedDraftEngine[L]) covers(h base, least any) Condition {
+func (d *typedDraftImpl[L]) covers(h base, least any) Condition {
 	return conditionOf(h, d.storedForm(least).Clone().LessOrEqual)
 }
 
-func (d *typedDraftEngine[L]) mutate(ctx context.Context, h base, change draftChange) error {
+func (d *typedDraftImpl[L]) mutate(ctx context.Context, h base, change draftChange) error {
 	delta, err := d.draft(ctx, h, wire.WriterOf(ctx, h.engine), d.adaptChange(change))
 	if err != nil {
 		return err
@@ -225,7 +225,7 @@ func copyOf[L crdt.Lattice[L]](ctx context.Context, h base) (state L, err error)
 
 // draft calls change with a copy of the state and a minter for drafts. If the type may contain texts or lists, the minter has the
 // id allocator (crdt.Pen) of w, which provides the ids of insertions.
-func (d *typedDraftEngine[L]) draft(ctx context.Context, h base, w wire.Writer, change func(L, *crdt.Minter) (L, error)) (delta L, _ error) {
+func (d *typedDraftImpl[L]) draft(ctx context.Context, h base, w wire.Writer, change func(L, *crdt.Minter) (L, error)) (delta L, _ error) {
 	state, err := copyOf[L](ctx, h)
 	if err != nil {
 		return delta, err
@@ -240,7 +240,7 @@ func (d *typedDraftEngine[L]) draft(ctx context.Context, h base, w wire.Writer, 
 	minter := idAllocatorOf(h.id, w).Draft()
 	delta, err = change(state, minter)
 
-	// The draft has inserted items with a device's id allocator. A trial run may show that the ledger cannot translate another
+	// The draft has inserted items with a device's id allocator. A dry run may show that the ledger cannot translate another
 	// part of the draft (Online), so that it must go straight to a replica. Replicas do not accept ids from a device's id
 	// allocator. So the change is made again, with an allocator that belongs to no device.
 	if err == nil && w.Principal != "" && minter.Inserts() && d.lattice.Sequences(d.lattice.ops.Append(nil, delta)).Online != "" {
@@ -250,11 +250,11 @@ func (d *typedDraftEngine[L]) draft(ctx context.Context, h base, w wire.Writer, 
 	return delta, err
 }
 
-func (d *typedDraftEngine[L]) join(ctx context.Context, h base, delta any) error {
+func (d *typedDraftImpl[L]) join(ctx context.Context, h base, delta any) error {
 	return d.send(ctx, h, d.storedForm(delta))
 }
 
-func (d *typedDraftEngine[L]) send(ctx context.Context, h base, delta L) error {
+func (d *typedDraftImpl[L]) send(ctx context.Context, h base, delta L) error {
 	if delta.IsEmpty() {
 		return nil
 	}
@@ -266,7 +266,7 @@ func (d *typedDraftEngine[L]) send(ctx context.Context, h base, delta L) error {
 }
 
 // check refuses a draft that no replica could apply. It runs at the caller, so that the error keeps its type.
-func (d *typedDraftEngine[L]) check(ctx context.Context, h base, draft L) error {
+func (d *typedDraftImpl[L]) check(ctx context.Context, h base, draft L) error {
 	inTransaction := wire.BlockOf(ctx) != nil
 	if !isOperation[L]() {
 		if inTransaction {

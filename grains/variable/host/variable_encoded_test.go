@@ -74,7 +74,7 @@ func TestFetchedVariablesRestRiseAndSurviveACrash(t *testing.T) {
 	small := wire.NewID(kind, "small")
 	large := wire.NewID(kind, "large")
 	emptied := wire.NewID(kind, "emptied")
-	long := strings.Repeat("x", maxPackedBytes)
+	long := strings.Repeat("x", maxEncodedBytes)
 	for id, element := range map[wire.ID]string{small: "a", large: long, emptied: "b"} {
 		require.NoError(t, hosts[0].Mutate(t.Context(), id, add(element)))
 	}
@@ -107,22 +107,22 @@ func TestAnIdleVariableIsPackedAgain(t *testing.T) {
 	small := wire.NewID("test.Bags", "small")
 	large := wire.NewID("test.Bags", "large")
 	require.NoError(t, h.Mutate(t.Context(), small, add("a")))
-	require.NoError(t, h.Mutate(t.Context(), large, add(strings.Repeat("x", maxPackedBytes))))
+	require.NoError(t, h.Mutate(t.Context(), large, add(strings.Repeat("x", maxEncodedBytes))))
 
-	packed := func(id wire.ID) bool {
-		h.table.packIdle(0)
+	isEncoded := func(id wire.ID) bool {
+		h.table.encodeIdle(0)
 		v := h.table.peek(id)
 		v.mu.Lock()
 		defer v.mu.Unlock()
-		return v.packed != nil && v.decoded == nil
+		return v.encodedBytes != nil && v.decoded == nil
 	}
 
 	v := h.table.peek(small)
 	hash := v.Hash()
 	state := v.State()
 	digest := v.Digest()
-	require.True(t, packed(small))
-	require.False(t, packed(large))
+	require.True(t, isEncoded(small))
+	require.False(t, isEncoded(large))
 
 	require.Equal(t, hash, v.Hash())
 	require.Equal(t, digest, v.Digest())
@@ -138,10 +138,10 @@ func TestAnIdleVariableIsPackedAgain(t *testing.T) {
 
 	_, err = v.Join([]byte{0xff})
 	require.Error(t, err)
-	require.True(t, packed(small), "nothing of that has changed it")
+	require.True(t, isEncoded(small), "nothing of that has changed it")
 
 	require.NoError(t, h.Mutate(t.Context(), small, add("b")))
-	require.True(t, packed(small))
+	require.True(t, isEncoded(small))
 	require.NotEqual(t, hash, v.Hash())
 	require.NoError(t, h.Mutate(t.Context(), small, remove("a")))
 	require.Equal(t, "b", of(t, h, small))

@@ -10,13 +10,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This is the engine (the non-generic implementation) of a Register, whose value is held as an encoding (see encoding.go). The
+// This is the non-generic implementation of a Register, whose value is held as an encoding (see encoding.go). The
 // replica uses the operations in newRegisterLattice: prepare gives a write its timestamp, and effect adds the id of the writing
 // replica (actor). The typed handle (register.go), hooks and moves call the methods of registerLattice.
 
 type encodedRegister = crdt.Register[encoding]
 
-// registerLattice is the wire.Lattice of a Register, and implements registerEngine.
+// registerLattice is the wire.Lattice of a Register, and implements registerImpl.
 type registerLattice struct {
 	typedLattice[*encodedRegister, crdt.RegisterOp[encoding]]
 }
