@@ -15,13 +15,13 @@ import (
 // Only the actor that minted the dots may create that delta. From another replica's point of view, the gap may be a live dot that
 // is still in transit, and the delta would remove it. Gaps are closed in two ways:
 //
-//   - Effect closes gaps with each change. Its argument own, the state that the actor stores for itself, has a context for each
+//   - Effect closes gaps with each change. Its argument writerState, the state that the actor stores for itself, has a context for each
 //     part, with the dots that the actor has assigned to that part. trackDots collects the dots of all parts, and closeGap adds
 //     the dots of the other parts to a part's delta.
 //   - CloseGaps closes them later, from a whole state (gapWalk).
 //
-// An actor sometimes drops a part of own: the second part of a LexPair, or an old key of a GMap (prune). dotRecord then keeps
-// that part's dots for the other parts.
+// An actor sometimes drops a part of its writer state: the second part of a LexPair, or an old key of a GMap (prune). dotRecord
+// then keeps that part's dots for the other parts.
 
 // CloseGaps returns the delta that closes the gaps which m's dots left in the contexts of a composition's parts, or nil if there
 // are none. A gap takes 2 bytes in the encoding of the state. Join the delta, store it and send it, like any other delta. It
@@ -41,7 +41,7 @@ func CloseGaps[L Lattice[L]](state L, m *Minter) L {
 }
 
 // LeaveGaps stops Effect with m from closing gaps, which saves bytes: deltas contain only the dots that they mint and remove, and
-// own stores no dots. It is for callers that use CloseGaps instead.
+// the writer state stores no dots. It is for callers that use CloseGaps instead.
 func (m *Minter) LeaveGaps() { m.options.leaveGaps = true }
 
 // gapWalk visits the parts of a composition that have a context. It finds gaps, and collects the dots that the parts have seen.
@@ -188,11 +188,11 @@ func (l *Layout[S]) closeGaps(s *S, w *gapWalk) *S {
 // mintedDots has the dots that a minter's actor has assigned to any part of one composition, through drafts.
 type mintedDots struct {
 	dots   Context
-	stored func() Context // reads the dots that own has; nil after the first call
+	stored func() Context // reads the dots that the writer state has; nil after the first call
 }
 
-// all returns the dots that the actor a has minted for parts. The first call adds the dots in own, including those that dotRecord
-// has stored under draftActor.
+// all returns the dots that the actor a has minted for parts. The first call adds the dots in the writer state, including those
+// that dotRecord has stored under draftActor.
 func (t *mintedDots) all(a Actor) *Context {
 	if t.stored != nil {
 		stored := t.stored()
@@ -207,16 +207,16 @@ func (t *mintedDots) all(a Actor) *Context {
 
 // trackDots makes the Effects of a composition's parts close gaps, until done is called. It does nothing for a type with a single
 // context, in a nested call, or if m's options create no deltas or leave gaps.
-func trackDots[L Lattice[L]](m *Minter, own L) (done func()) {
+func trackDots[L Lattice[L]](m *Minter, writerState L) (done func()) {
 	if m == nil || m.options.leaveGaps || m.options.checkOnly || m.options.mintedDots != nil || m.Actor >= BlockActor {
 		return func() {}
 	}
-	if _, hasSingleContext := any(own).(interface{ Context() *Context }); hasSingleContext {
+	if _, hasSingleContext := any(writerState).(interface{ Context() *Context }); hasSingleContext {
 		return func() {}
 	}
 
 	m.options.mintedDots = &mintedDots{stored: func() Context {
-		seen, _ := onlyDots(own)
+		seen, _ := onlyDots(writerState)
 		return seen
 	}}
 
@@ -224,23 +224,23 @@ func trackDots[L Lattice[L]](m *Minter, own L) (done func()) {
 }
 
 // closeGap adds dead dots to the context of a part's delta: the dots that m's actor has assigned to other parts since this part
-// received its last dot. own is the context that the actor stores for the part, and first is the counter of the delta's first new
+// received its last dot. stored is the context that the actor stores for the part, and first is the counter of the delta's first new
 // dot.
-func (m *Minter) closeGap(delta, own *Context, first uint64) {
+func (m *Minter) closeGap(delta, stored *Context, first uint64) {
 	t := m.options.mintedDots
 	if t == nil || first > m.Next { // gaps are not closed, or the delta has no new dot
 		return
 	}
 
-	if last := own.Max(m.Actor); last > 0 && last+1 < first {
+	if last := stored.Max(m.Actor); last > 0 && last+1 < first {
 		t.all(m.Actor).within(Run{m.Actor, last + 1, first - 1}, func(r Run) {
 			delta.AddRun(r)
-			own.AddRun(r)
+			stored.AddRun(r)
 		})
 	}
 
 	fresh := Run{m.Actor, first, m.Next}
-	own.AddRun(fresh)
+	stored.AddRun(fresh)
 	t.dots.AddRun(fresh)
 }
 
@@ -251,7 +251,7 @@ func onlyDots[L Lattice[L]](l L) (seen Context, only bool) {
 	return w.seen, !w.hasContent
 }
 
-// dotRecord is called when an actor drops a part of own. Other parts still need that part's dots to close their gaps. So it
+// dotRecord is called when an actor drops a part of its writer state. Other parts still need that part's dots to close their gaps. So it
 // returns a state of the same type that has only the dots which m's actor has minted so far, all dead. They are stored under
 // draftActor, because closeGap would mistake dots of m's actor for the latest dots of the part that holds the record.
 func dotRecord[L Lattice[L]](dropped L, m *Minter) (none L) {
@@ -267,15 +267,15 @@ func dotRecord[L Lattice[L]](dropped L, m *Minter) (none L) {
 	return closePart(dropped, &w)
 }
 
-// maxTrackedKeys is how many keys a GMap in own may have before prune drops some.
+// maxTrackedKeys is how many keys a GMap in a writer state may have before prune drops some.
 const maxTrackedKeys = 256
 
-// prune shrinks m, which is a part of own. It looks at the keys for which own stores only dots, and drops the half of them whose
+// prune shrinks m, which is a part of a writer state. It looks at the keys that hold only dots, and drops the half of them whose
 // last dots are the oldest. The oldest remaining key stores the result of dotRecord, so that those dots stay known. When a
 // dropped key gets a dot again, the gap before that dot stays.
 func (m *GMap[K, L]) prune(minter *Minter) {
 	type key struct {
-		k    preserved[K]
+		k    withRaw[K]
 		v    L
 		last uint64
 	}

@@ -27,10 +27,10 @@ func TestStoredDotsAreBounded(t *testing.T) {
 	t.Parallel()
 
 	state := newTagged()
-	own := newTagged()
+	writerState := newTagged()
 	m := &Minter{Actor: 1}
 	perform := func(change func(p *tagged, as *Minter) *tagged) {
-		delta, err := Effect(change(state.Clone(), NewDraft()), m, own)
+		delta, err := Effect(change(state.Clone(), NewDraft()), m, writerState)
 		require.NoError(t, err)
 		state.Join(delta)
 	}
@@ -44,7 +44,7 @@ func TestStoredDotsAreBounded(t *testing.T) {
 			})
 		}
 
-		require.LessOrEqual(t, own.Second().Len(), maxTrackedKeys)
+		require.LessOrEqual(t, writerState.Second().Len(), maxTrackedKeys)
 	}
 
 	require.Equal(t, 1, state.First().Context().NumRuns())
@@ -71,14 +71,14 @@ func TestLeavingGaps(t *testing.T) {
 	t.Parallel()
 
 	state := newTagged()
-	own := newTagged()
+	writerState := newTagged()
 	m := &Minter{Actor: 1}
 	m.LeaveGaps()
 
 	for i := range uint64(3) {
 		var delta *tagged
 		var err error
-		delta, err = Effect(state.Clone().ChangeSecond(putOn(i%2, NewDraft())), m, own)
+		delta, err = Effect(state.Clone().ChangeSecond(putOn(i%2, NewDraft())), m, writerState)
 		require.NoError(t, err)
 		dots, _ := onlyDots(delta)
 		if i < 2 {
@@ -90,7 +90,7 @@ func TestLeavingGaps(t *testing.T) {
 		state.Join(delta)
 	}
 
-	require.True(t, own.IsEmpty())
+	require.True(t, writerState.IsEmpty())
 }
 
 // byHand is a composition that knows nothing of how this package walks over one.
@@ -120,14 +120,14 @@ func (h *byHand) Parts() []*byHand                { return nil }
 func (h *byHand) Since(b []byte) (*byHand, error) { return nil, nil }
 
 // Effect notes a visit, which is a change: it must not be taken for the closing of a gap.
-func (h *byHand) Effect(m *Minter, own *byHand) (*byHand, error) {
+func (h *byHand) Effect(m *Minter, writerState *byHand) (*byHand, error) {
 	h.asked++
-	b, err := Effect(h.Second(), m, own.Second())
+	b, err := Effect(h.Second(), m, writerState.Second())
 	if err != nil {
 		return nil, err
 	}
 
-	return &byHand{Pair: NewPair(own.First().Add(m.Actor, 1), b)}, nil
+	return &byHand{Pair: NewPair(writerState.First().Add(m.Actor, 1), b)}, nil
 }
 
 // What a type of somebody else answers when it is asked for gaps may be anything. It is not taken, but what its parts
@@ -138,7 +138,7 @@ func TestGapsOfTypesByHand(t *testing.T) {
 	type both = Pair[*Set[string], *byHand]
 	inner := func() *byHand { return &byHand{Pair: NewPair(NewCounter(), NewSet[string]())} }
 	state := NewPair(NewSet[string](), inner())
-	own := NewPair(NewSet[string](), inner())
+	writerState := NewPair(NewSet[string](), inner())
 	m := &Minter{Actor: 1}
 	for range 5 {
 		for _, change := range []func(p *both, as *Minter) *both{
@@ -151,7 +151,7 @@ func TestGapsOfTypesByHand(t *testing.T) {
 				})
 			},
 		} {
-			delta, err := Effect(change(state.Clone(), NewDraft()), m, own)
+			delta, err := Effect(change(state.Clone(), NewDraft()), m, writerState)
 			require.NoError(t, err)
 			state.Join(delta)
 		}

@@ -79,7 +79,7 @@ type StructField[S any] struct {
 	append       func(b []byte, s *S) []byte
 	decode       func(r *reader, dest *S)
 	observe      func(s, draft *S, now int64, dest *S)
-	effect       func(draft *S, m *Minter, own, dest *S) (commit func(), err error) // see Operation for own
+	effect       func(draft *S, m *Minter, writerState, dest *S) (commit func(), err error) // see Operation for writerState
 	admit        func(draft, state *S, a *Admission)
 	closeGaps    func(s *S, w *gapWalk, dest *S)
 	walkFields   func(s *S, w fieldWalk)
@@ -127,10 +127,10 @@ func Field[S any, L Lattice[L]](num int, name string, addressOf func(*S) *L, cod
 		observe: func(s, draft *S, now int64, dest *S) {
 			*addressOf(dest) = orNil(Observe(get(s), get(draft), now))
 		},
-		effect: func(draft *S, m *Minter, own, dest *S) (commit func(), err error) {
-			ownCopy := *addressOf(own)
-			*addressOf(dest), err = effectPart(get(draft), m, &ownCopy)
-			return func() { *addressOf(own) = ownCopy }, err
+		effect: func(draft *S, m *Minter, writerState, dest *S) (commit func(), err error) {
+			stateCopy := *addressOf(writerState)
+			*addressOf(dest), err = effectPart(get(draft), m, &stateCopy)
+			return func() { *addressOf(writerState) = stateCopy }, err
 		},
 		admit:      func(draft, state *S, a *Admission) { Admit(get(draft), get(state), a) },
 		closeGaps:  func(s *S, w *gapWalk, dest *S) { *addressOf(dest) = closePart(get(s), w) },

@@ -205,7 +205,7 @@ func (p *LexPair[A, B]) digest(fine bool) []byte {
 	return appendFixed64(b, 4, p.First().Hash())
 }
 
-// Since implements Lattice. The returned delta is minimal if those of both parts are. If the first part is larger here, the
+// Since implements Lattice. The returned delta is minimal if those of both parts are. If the local first part is larger, the
 // answer is the whole state.
 func (p *LexPair[A, B]) Since(digest []byte) (*LexPair[A, B], error) {
 	const message = "LexPairDigest"

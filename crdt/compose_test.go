@@ -201,7 +201,7 @@ func TestLexPairInMapKeepsItsEmptySecond(t *testing.T) {
 	t.Parallel()
 	type inner = *GMap[string, *Counter]
 	type lex = *LexPair[*GCounter, inner]
-	least := func() lex { return NewLexPair(NewGCounter(), NewGMap(stringCodec(), NewCounter)) }
+	newValue := func() lex { return NewLexPair(NewGCounter(), NewGMap(stringCodec(), NewCounter)) }
 	raise := func(p lex) lex { return p.ChangeFirst(func(c *GCounter) *GCounter { return c.Add(1, 1) }) }
 	count := func(p lex) lex {
 		return p.ChangeSecond(func(m inner) inner {
@@ -216,8 +216,8 @@ func TestLexPairInMapKeepsItsEmptySecond(t *testing.T) {
 		require.EqualValues(t, 1, x.Value())
 	}
 
-	a := NewGMap(stringCodec(), least)
-	b := NewGMap(stringCodec(), least)
+	a := NewGMap(stringCodec(), newValue)
+	b := NewGMap(stringCodec(), newValue)
 	b.Join(a.Update("k", raise))
 	b.Update("k", count)
 	p, _ := b.Get("k")
@@ -227,18 +227,18 @@ func TestLexPairInMapKeepsItsEmptySecond(t *testing.T) {
 	zero.Join(a)
 	zero.Update("k", count)
 
-	delta := raise(least())
+	delta := raise(newValue())
 	requireCounts(delta.Clone())
 	parts := NewPair[lex, *Counter](nil, nil)
 	parts.Join(NewPair[lex, *Counter](delta, nil))
 	requireCounts(parts.First())
-	novelty := least().Join(delta)
+	novelty := newValue().Join(delta)
 	requireCounts(novelty)
 	requireCounts(delta.Parts()[0])
 
 	// What was in the second part is dropped with its first part, and what follows knows its codecs again.
 	both := NewPair[lex, *Counter](nil, nil)
-	first := least()
+	first := newValue()
 	both.Join(NewPair[lex, *Counter](raise(first), nil))
 	both.Join(NewPair[lex, *Counter](count(first), nil))
 	both.Join(NewPair[lex, *Counter](raise(first), nil))

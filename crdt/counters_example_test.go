@@ -88,8 +88,8 @@ func (a *Account) String() string                        { return accounts.Strin
 func (a *Account) Observe(draft *Account, now int64) *Account {
 	return accounts.Observe(a, draft, now)
 }
-func (a *Account) Effect(m *crdt.Minter, own *Account) (*Account, error) {
-	return accounts.Effect(a, m, own)
+func (a *Account) Effect(m *crdt.Minter, writerState *Account) (*Account, error) {
+	return accounts.Effect(a, m, writerState)
 }
 
 // Login is a mutator: it changes a field, and returns that field's delta in a struct that is empty otherwise.

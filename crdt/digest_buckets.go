@@ -150,8 +150,8 @@ func (d *buckets) diff(localEntries entryHashes) func(entryHash) bool {
 
 // keysByBucket returns the keys of a map in bucket order. Pieces, which divides a large answer into smaller deltas, uses this
 // order, so that a replica that has joined the first chunks has complete buckets, which are not sent to it again.
-func keysByBucket[K comparable, V any](m keyMap[K, V], codec Codec[K]) []preserved[K] {
-	keys := make([]preserved[K], 0, m.size())
+func keysByBucket[K comparable, V any](m keyMap[K, V], codec Codec[K]) []withRaw[K] {
+	keys := make([]withRaw[K], 0, m.size())
 	hashes := make([]entryHash, 0, m.size())
 	var buf []byte
 	for k := range m.all {
@@ -163,7 +163,7 @@ func keysByBucket[K comparable, V any](m keyMap[K, V], codec Codec[K]) []preserv
 	}
 
 	order.By(hashes, entryHash.compare)
-	sorted := make([]preserved[K], len(keys))
+	sorted := make([]withRaw[K], len(keys))
 	for i, h := range hashes {
 		sorted[i] = keys[h.value]
 	}

@@ -19,8 +19,8 @@ var catalogLayout = NewLayout("Catalog",
 
 func (c *catalog) Clone() *catalog { return catalogLayout.Clone(c) }
 
-func (c *catalog) Effect(m *Minter, own *catalog) (*catalog, error) {
-	return catalogLayout.Effect(c, m, own)
+func (c *catalog) Effect(m *Minter, writerState *catalog) (*catalog, error) {
+	return catalogLayout.Effect(c, m, writerState)
 }
 
 func (c *catalog) Digest() []byte {

@@ -11,7 +11,7 @@ import (
 
 // Pieces returns the part of l that a replica with the given digest lacks, as Since does, but split into chunks. It is for
 // transports and logs that limit the size of a message. Each chunk is the encoding of a delta, and has at most limit bytes,
-// unless it is a single dot, row or entry that is larger. An empty digest stands for the least state.
+// unless it is a single dot, row or entry that is larger. An empty digest stands for the empty state.
 //
 // If the chunks together have at most limit bytes, there is only one, so that no reader sees a partial change.
 //

@@ -68,8 +68,8 @@ func TestPieces(t *testing.T) {
 		sets := []*Set[string]{NewSet[string](), NewSet[string]()}
 		maps := []*ORMap[string, *SetStore[string]]{NewORMap[string, *SetStore[string]](), NewORMap[string, *SetStore[string]]()}
 		pairs := []*Pair[*Set[string], *GSet[string]]{NewPair(NewSet[string](), NewGSet(strs)), NewPair(NewSet[string](), NewGSet(strs))}
-		least := func() *Set[string] { return NewSet[string]() }
-		gmaps := []*GMap[string, *Set[string]]{NewGMap(strs, least), NewGMap(strs, least)}
+		newValue := func() *Set[string] { return NewSet[string]() }
+		gmaps := []*GMap[string, *Set[string]]{NewGMap(strs, newValue), NewGMap(strs, newValue)}
 		for range 1000 {
 			i := rng.IntN(2)
 			w := word(rng)
@@ -193,19 +193,19 @@ func TestPiecesOfTypesWithBucketsResume(t *testing.T) {
 	t.Parallel()
 
 	ints := IntCodec[int]()
-	least := func() *GSet[int] { return NewGSet(ints) }
-	set := least()
+	newValue := func() *GSet[int] { return NewGSet(ints) }
+	set := newValue()
 	lww := NewRegisterMap(ints, ints)
-	gmap := NewGMap(ints, least)
+	gmap := NewGMap(ints, newValue)
 	for i := range 5000 {
 		set.Add(i << 20)
 		lww.Set(1, 1, i, i)
 		gmap.Update(i, func(s *GSet[int]) *GSet[int] { return s.Add(i) })
 	}
 
-	resumed(t, set, least(), GSetCodec(ints))
+	resumed(t, set, newValue(), GSetCodec(ints))
 	resumed(t, lww, NewRegisterMap(ints, ints), RegisterMapCodec(ints, ints))
-	resumed(t, gmap, NewGMap(ints, least), GMapCodec(ints, GSetCodec(ints)))
+	resumed(t, gmap, NewGMap(ints, newValue), GMapCodec(ints, GSetCodec(ints)))
 }
 
 // A chunk may end in the middle of a change. So an answer that fits into one chunk must not be divided.

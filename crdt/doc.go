@@ -157,14 +157,13 @@ package crdt
 //
 // A silo is a server. It performs step 3 for its own writes. The ledger is a replicated log that performs step 3 for transactions
 // and for devices, which may write offline and push their changes later. Several silos apply that log, and their builds may
-// differ. So Effect must be deterministic, and receives no state except its argument own (see below).
+// differ. So Effect must be deterministic, and receives no state except the actor's writer state (see below).
 //
 // # Terms
 //
 //	actor        a replica id (Actor); some exported names call it a name
 //	counter      of a dot or a Minter: the sequence number. Otherwise a type such as Counter
 //	owner        the process that writes under an actor, and stores that actor's Minter and rows
-//	least state  the empty state, which is below all others (bottom)
 //	mutator      a method that changes a state and returns the delta, such as Set.Add
 //	seen         A state has seen the dots in its context
 //	fresh        a dot that was just minted; in a join, a dot that the receiver has not seen
@@ -184,7 +183,8 @@ package crdt
 //	composition  a lattice that consists of other lattices, its parts: Pair, LexPair, GMap, or a struct with a Layout
 //	part         a member of a composition; also what Lattice.Parts returns. An opaque part is a delta of a field that
 //	             this build lacks (compose_opaque.go)
-//	own          the part of a state that an actor stores for itself, because Effect needs it: its rows and its dots
+//	writer state the part of a state that an actor stores for itself, because Effect needs it: its rows and its dots. Error
+//	             messages and generated code call it own
 //	gap          dots that a context lacks between two runs of one actor
 //	stamp        the timestamp and the actor of a last-writer-wins write
 //	overlay      the actor of changes that never leave a device
@@ -193,14 +193,12 @@ package crdt
 //	digest       a summary of a state, which a replica sends to learn what it lacks (Lattice.Digest)
 //	answer       the delta that Since returns for a digest. It is minimal if it has only what the digest's sender lacks
 //	repair       sending a digest and joining the answer, to make up for lost deltas (anti-entropy)
-//	here         at the local replica, whose method is running. The remote replica has sent the digest or the delta
 //	bucket       the entries whose key hashes share a prefix. A large digest has one sum per bucket (digest_buckets.go)
 //	fine digest  a digest that is larger, but gets a smaller answer (digest_fine.go)
-//	preserved    a decoded value, with its raw bytes if this build would encode it differently (preserved.go)
-//	canonical    a value that this build re-encodes to the same bytes, so that it needs no raw bytes
+//	canonical    a value that this build re-encodes to the same bytes, so that its raw bytes need not be stored (rawbytes.go)
 //	undecodable  a value that this build cannot decode. It is stored and forwarded, but readers do not see it. Exported names
 //	             call it hidden
-//	variants     keys with different bytes that this build decodes to the same value (preserved_keymap.go)
+//	variants     keys with different bytes that this build decodes to the same value (rawbytes_keymap.go)
 //	merging map  a RegisterMap from NewMergingMap. Its values, called records, merge field by field. In comments on either
 //	             kind of RegisterMap, "a Set" is a write of a key's whole value (RegisterMap.Set), not the type Set
 //
@@ -209,10 +207,10 @@ package crdt
 //	id         the dot of one character or list element. Its actor is the writer
 //	live, dead An id is live while the state has its element, and dead once it is deleted. It may be neither yet
 //	chunk      a slice with the elements of a run of live ids. It is unrelated to the chunks of an answer, which Pieces returns
-//	place      the location of an id in the tree that orders the ids. Its anchor is the parent and the side, left or right
+//	anchor     the parent of an id in the tree that orders the ids, and its side, left or right. A Placement gives anchors to a run
 //	chained    An id is chained if it is the right child of the id with the preceding counter, as when typing forwards
 //	visible    An id is visible if readers see its element. A position counts visible ids
-//	reachable  An id is reachable if it has a place, and its parents lead to the root. Only such an id can be visible
+//	reachable  An id is reachable if it has an anchor, and its parents lead to the root. Only such an id can be visible
 //	move       an id of a MovableList that holds no value, but the id of an element that has moved there
 //
 // # Ranges of actors
@@ -252,10 +250,10 @@ package crdt
 //
 //	Context      runs is sorted. push appends a run, within visits the dots inside a run, and minus subtracts a context
 //	Set          ctx is the context. live is a liveStore: the live dots with their elements, as a flat slice or, if
-//	             large, indexed. rawByDot has the preserved raw bytes. setRaw sets them, and inheritRaw copies them from
-//	             another set. allPreserved yields the live dots, including undecodable ones
-//	preserved    v is the value. raw is its original bytes, or nil if it is canonical. If raw.isUndecodable(), v is zero
-//	keyMap       a map with preserved keys. The field canonical has the canonical keys, and nonCanonical has the others or is
+//	             large, indexed. rawByDot has the raw bytes. setRaw sets them, and inheritRaw copies them from
+//	             another set. allWithRaw yields the live dots, including undecodable ones
+//	withRaw      v is the value. raw is its original bytes, or nil if it is canonical. If raw.isUndecodable(), v is zero
+//	keyMap       a map with withRaw keys. The field canonical has the canonical keys, and nonCanonical has the others or is
 //	             nil. variants yields the entries that decode to one key. isFirstVariant is true for the first of them, unless
 //	             it is undecodable
 //	countVector  the sorted numbers of a counter. Each entry has an actor, a selector among that actor's numbers (sub),
@@ -264,8 +262,8 @@ package crdt
 //	             a keyMap from each element that was ever added to whether it is removed
 //	spans        a sorted map from runs of ids to values (v). at finds the span of an id, and firstOverlap the first span
 //	             that overlaps a run. inside and outside visit the parts of a run that lie in spans, or in none
-//	sequence     three spans: places has the anchors, live has the elements in chunks, and dead has the deleted ids. They
-//	             may arrive separately, and place, storeElements and markDead add to them. A delta is a sequence too
+//	sequence     three spans: placements has the anchors, live has the elements in chunks, and dead has the deleted ids. They
+//	             may arrive separately, and addPlacement, storeElements and markDead add to them. A delta is a sequence too
 //
 // A positionIndex has the ids of a sequence in reading order, as the leaves of a B-tree. Its method leaf returns the leaf of an
 // id, or nil if the id is not reachable. setVisible shows or hides ids. The field moved has the live moves of each element, and
@@ -295,7 +293,7 @@ package crdt
 //	dots and contexts    dot.go, context*.go
 //	encoding             wire.go, codec*.go, *_wire.go; crdt.proto describes the bytes
 //	drafts               draft*.go; draft_transaction.go and draft_timestamps.go for transactions; draft_device.go for devices
-//	other builds         preserved*.go and set_preserved.go for values; compose_opaque.go and compose_fields.go for fields of structs
+//	other builds         rawbytes*.go and set_rawbytes.go for values; compose_opaque.go and compose_fields.go for fields of structs
 //	digests and repair   set_digest.go for types with dots; digest_*.go for the others, and for chunked answers
 //	sets                 set*.go. Set is stored by set_store.go, set_indexed.go and set_hashtable.go.
 //	                     RWSet, Graph, EWFlag, DWFlag and MVRegister wrap a Set.

@@ -38,10 +38,10 @@ func NewDraftOf[L Lattice[L]]() *Minter {
 // own lattice can return the receiver if its deltas need no replica id.
 type Operation[L any] interface {
 	// Effect returns the delta that the receiver, a draft, produces under the id of m's replica, or nil if it changes nothing.
-	// own is the part of the state that the replica stores durably for itself: its rows, and in compositions the dots that it has
-	// minted for each part. own is not nil, and Effect updates it. Effect needs no other state, so equal drafts, minters and own
-	// parts give equal deltas. It does not change the draft. After an error, own is as it was.
-	Effect(m *Minter, own L) (L, error)
+	// writerState is the part of the state that the replica stores durably for itself: its rows, and in compositions the dots that it
+	// has minted for each part. It is not nil, and Effect updates it. Effect needs no other state, so equal drafts, minters and writer
+	// states give equal deltas. It does not change the draft. After an error, writerState is as it was.
+	Effect(m *Minter, writerState L) (L, error)
 }
 
 // Observer is implemented by lattices whose drafts need a replica's state or clock before they take effect.
@@ -83,8 +83,8 @@ func (e *ForeignChange) Error() string {
 // effectOptions selects what Effect does with a minter. Effect is the only method that reaches the parts of a type from another
 // package. So this package also uses it to inspect drafts and states, with checkOnly, dependent, walk or admit set.
 type effectOptions struct {
-	// checkOnly makes Effect create no delta, and only look for errors that every replica would return. Effect's argument own is
-	// then the state from which the draft was made.
+	// checkOnly makes Effect create no delta, and only look for errors that every replica would return. Effect's argument
+	// writerState is then the state from which the draft was made.
 	checkOnly bool
 	// inLexFirst is set for the first part of a LexPair, which each delta repeats in full. Changes of other actors in that part
 	// may be changes that the draft has only observed.
@@ -110,8 +110,9 @@ type effectOptions struct {
 }
 
 // checkActor returns *ForeignChange for a change by an actor a that is not the draft's. In the first part of a LexPair, the draft
-// may have merely observed such a change. CheckDraft can verify this, because there own is the writer's state, and known reports
-// whether own has the change. At a replica, own is too small for that, so the replica trusts the draft.
+// may have merely observed such a change. CheckDraft can verify this, because it passes Effect the state from which the draft was
+// made, and known reports whether that state has the change. A replica's writer state is too small for that, so the replica trusts
+// the draft.
 func (m *Minter) checkActor(a Actor, known bool) error {
 	if a == draftActor || m.options.walk != nil || m.options.inLexFirst && (known || !m.options.checkOnly) {
 		return nil
@@ -119,9 +120,9 @@ func (m *Minter) checkActor(a Actor, known bool) error {
 	return &ForeignChange{a}
 }
 
-// checkRow is like checkActor, for a counter's row. known reports whether own has at least the row's amounts. A draft may repeat
-// the row of m's actor up to the amounts that own has. A larger row is refused with *NotWritten, because it would absorb the
-// actor's next addition.
+// checkRow is like checkActor, for a counter's row. known reports whether the writer state has at least the row's amounts. A draft
+// may repeat the row of m's actor up to the amounts that the writer state has. A larger row is refused with *NotWritten, because it
+// would absorb the actor's next addition.
 func (m *Minter) checkRow(a Actor, known bool) error {
 	switch {
 	case a == overflowActor && !m.options.checkOnly && !m.options.replay && m.options.walk == nil:
@@ -139,12 +140,12 @@ func (m *Minter) checkRow(a Actor, known bool) error {
 var errNotObserved = errors.New("crdt: a draft has a write without a time: call Observe on it at a replica first")
 
 // Effect creates the delta of a draft; see [Operation]. Errors: *NoEffect if the type is not an Operation, *ForeignChange if a
-// change is not the draft's, and [ErrOverflow]. After an error, m and own are as they were.
+// change is not the draft's, and [ErrOverflow]. After an error, m and writerState are as they were.
 //
 // In a composition, the delta of a part also contains, as dead dots, the dots that m has minted for other parts since this part's
 // last dot. So the contexts of the parts have no gaps, and the size of a state does not depend on the number of changes; see
 // [CloseGaps].
-func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
+func Effect[L Lattice[L]](draft L, m *Minter, writerState L) (delta L, err error) {
 	if draft.IsEmpty() {
 		return delta, nil
 	}
@@ -155,9 +156,9 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 	}
 
 	before := m.checkpoint()
-	defer trackDots(m, own)()
+	defer trackDots(m, writerState)()
 
-	delta, err = op.Effect(m, own)
+	delta, err = op.Effect(m, writerState)
 	if err != nil {
 		m.rollback(before)
 		if m == nil || !m.options.replay { // ledgers store the error text, so a replay must not change it
@@ -198,7 +199,7 @@ func (m *Minter) rollback(saved minterCheckpoint) {
 // the draft changes a part whose type is not an [Operation], *ForeignChange if it holds a change under another replica id than the
 // draft's, and [ErrOverflow] if its amounts exceed a counter's row.
 //
-// state is the state from which the draft was made, or a later one. It is the least state if the draft was made
+// state is the state from which the draft was made, or a later one. It is the empty state if the draft was made
 // without any. Only a [LexPair] needs it, because its deltas carry the first part as it is: what is also in the
 // state's first part was observed, and anything else is a change. CheckDraft changes neither argument. It costs a
 // walk over the draft, and a copy of those parts of state that the draft changes.
@@ -222,21 +223,21 @@ func Observe[L Lattice[L]](state, draft L, now int64) L {
 	return draft
 }
 
-// effectPart runs Effect for one part of a composition. It works on a copy of *own, and stores that copy in *own if it succeeds.
-// The original is not changed, so the caller can keep it if a later part is refused.
-func effectPart[L Lattice[L]](draft L, m *Minter, own *L) (delta L, err error) {
+// effectPart runs Effect for one part of a composition. It works on a copy of *writerState, and stores that copy in *writerState if
+// it succeeds. The original is not changed, so the caller can keep it if a later part is refused.
+func effectPart[L Lattice[L]](draft L, m *Minter, writerState *L) (delta L, err error) {
 	if draft.IsEmpty() {
 		return delta, nil
 	}
 
-	ownCopy := (*own).Clone()
-	delta, err = Effect(draft, m, ownCopy)
+	stateCopy := (*writerState).Clone()
+	delta, err = Effect(draft, m, stateCopy)
 	if err != nil && m.options.checkOnly && !isInvalidDraft(err) {
 		return delta, nil // any other error depends on the replica
 	}
 
 	if err == nil {
-		*own = ownCopy
+		*writerState = stateCopy
 	}
 
 	return delta, err

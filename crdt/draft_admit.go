@@ -328,23 +328,23 @@ func Admit[L Lattice[L]](draft, state L, a *Admission) {
 }
 
 // admissionWalk admits a type from another package. Admit cannot see inside such a type, so it calls the type's Effect with a
-// special minter, which the Effect passes on to its parts. An Effect may change its state argument, own, so the first pass gives it an
-// empty state. That is enough for a struct with a Layout. Other types need a second pass, with a copy of the state.
+// special minter, which the Effect passes on to its parts. An Effect may change its argument writerState, so the first pass gives it
+// an empty state. That is enough for a struct with a Layout. Other types need a second pass, with a copy of the state.
 type admissionWalk struct {
 	*Admission
 	state           any  // the whole state during the first pass; nil in the second
 	needsSecondPass bool // the first pass encountered a part whose state it could not find
 }
 
-// admitOnly reports whether m belongs to an admissionWalk. If so, it checks the draft against own, or requests the second pass,
+// admitOnly reports whether m belongs to an admissionWalk. If so, it checks the draft against writerState, or requests the second pass,
 // and the calling Effect must return without a delta.
-func admitOnly[L admitter[L]](draft, own L, m *Minter) bool {
+func admitOnly[L admitter[L]](draft, writerState L, m *Minter) bool {
 	if m == nil || m.options.admit == nil {
 		return false
 	}
 
 	if v := m.options.admit; v.state == nil {
-		draft.admit(own, v.Admission)
+		draft.admit(writerState, v.Admission)
 	} else {
 		v.needsSecondPass = true
 	}
@@ -353,10 +353,10 @@ func admitOnly[L admitter[L]](draft, own L, m *Minter) bool {
 }
 
 // admit checks each field of a draft. In the first pass it takes the fields' states from v.state, if that has this struct type.
-func (l *Layout[S]) admit(draft, own *S, v *admissionWalk) {
+func (l *Layout[S]) admit(draft, writerState *S, v *admissionWalk) {
 	if v.state != nil {
 		var ok bool
-		own, ok = v.state.(*S)
+		writerState, ok = v.state.(*S)
 		if !ok {
 			v.needsSecondPass = true
 			return
@@ -364,7 +364,7 @@ func (l *Layout[S]) admit(draft, own *S, v *admissionWalk) {
 	}
 
 	for _, f := range l.fields {
-		f.admit(draft, own, v.Admission)
+		f.admit(draft, writerState, v.Admission)
 	}
 }
 

@@ -85,8 +85,8 @@ var admitLayout = NewLayout("Card", Field(2, "tags", func(c *admitCard) **Set[st
 func (c *admitCard) IsEmpty() bool                { return admitLayout.IsEmpty(c) }
 func (c *admitCard) Clone() *admitCard            { return admitLayout.Clone(c) }
 func (c *admitCard) Join(d *admitCard) *admitCard { return admitLayout.Join(c, d) }
-func (c *admitCard) Effect(m *Minter, own *admitCard) (*admitCard, error) {
-	return admitLayout.Effect(c, m, own)
+func (c *admitCard) Effect(m *Minter, writerState *admitCard) (*admitCard, error) {
+	return admitLayout.Effect(c, m, writerState)
 }
 
 func (w *admitWrapper) IsEmpty() bool { return w == nil || w.tags.IsEmpty() }
@@ -100,9 +100,9 @@ func (w *admitWrapper) Clone() *admitWrapper {
 	return &admitWrapper{tags: w.tags.Clone()}
 }
 
-func (w *admitWrapper) Effect(m *Minter, own *admitWrapper) (*admitWrapper, error) {
-	own.effects++
-	tags, err := w.tags.Effect(m, own.tags)
+func (w *admitWrapper) Effect(m *Minter, writerState *admitWrapper) (*admitWrapper, error) {
+	writerState.effects++
+	tags, err := w.tags.Effect(m, writerState.tags)
 	return &admitWrapper{tags: tags}, err
 }
 

@@ -7,11 +7,11 @@ import (
 )
 
 // findings returns what Effect records in Naming.Found about a draft.
-func findings[L Lattice[L]](t *testing.T, draft, own L) Findings {
+func findings[L Lattice[L]](t *testing.T, draft, writerState L) Findings {
 	m := &Minter{Actor: FirstOpening + 1}
 	n := &Naming{}
 	done := m.Name(n)
-	_, err := Effect(draft, m, own)
+	_, err := Effect(draft, m, writerState)
 	done()
 	require.NoError(t, err)
 

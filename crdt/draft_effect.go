@@ -7,8 +7,8 @@ import (
 )
 
 // This file has the Effect and Observe methods of the types that are not compositions; see draft.go. In each Effect the receiver
-// is the draft, m has the replica id under which it takes effect, and own is the state that this actor stores for itself. The steps
-// are:
+// is the draft, m has the replica id under which it takes effect, and writerState is the state that this actor stores for itself.
+// The steps are:
 //
 //  1. If m only inspects the draft (admitOnly, options.walk), return without a delta.
 //  2. Refuse changes under any actor other than draftActor (m.checkActor, m.checkRow). Only that actor knows which of its dots
@@ -23,8 +23,8 @@ import (
 
 // setEffect implements Effect for a Set, and for the types that wrap one. It returns the draft s with fresh dots of m in place of
 // the dots of draftActor.
-func setEffect[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
-	if s.IsEmpty() || admitOnly(s, own, m) {
+func setEffect[E comparable](s, writerState *Set[E], m *Minter) (*Set[E], error) {
+	if s.IsEmpty() || admitOnly(s, writerState, m) {
 		return nil, nil
 	}
 
@@ -37,8 +37,8 @@ func setEffect[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 		return nil, err
 	}
 
-	for d := range s.allPreserved {
-		if err := m.checkActor(d.Actor, own.Context().Contains(d)); err != nil {
+	for d := range s.allWithRaw {
+		if err := m.checkActor(d.Actor, writerState.Context().Contains(d)); err != nil {
 			return nil, err
 		}
 	}
@@ -52,7 +52,7 @@ func setEffect[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 	first := m.Next + 1
 
 	live := make([]dotElement[E], 0, s.live.size())
-	for d, k := range s.allPreserved {
+	for d, k := range s.allWithRaw {
 		if d.Actor == draftActor {
 			d = m.Mint()
 			fresh.AddRun(Run{d.Actor, d.Counter, d.Counter})
@@ -70,7 +70,7 @@ func setEffect[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 	}
 
 	out.ctx = deltaContext(&s.ctx, &fresh, m)
-	m.closeGap(&out.ctx, own.Context(), first)
+	m.closeGap(&out.ctx, writerState.Context(), first)
 	return orNil(out), nil
 }
 
@@ -109,49 +109,49 @@ func deltaContext(c, fresh *Context, m *Minter) (out Context) {
 }
 
 // Effect implements Operation. The live dots of the draft become fresh ones.
-func (s *Set[E]) Effect(m *Minter, own *Set[E]) (*Set[E], error) {
+func (s *Set[E]) Effect(m *Minter, writerState *Set[E]) (*Set[E], error) {
 	m.noteDependent(observesOthers(s.Context()))
-	return setEffect(s, own, m)
+	return setEffect(s, writerState, m)
 }
 
 // Effect implements Operation, as Set.Effect.
-func (s *RWSet[E]) Effect(m *Minter, own *RWSet[E]) (*RWSet[E], error) {
+func (s *RWSet[E]) Effect(m *Minter, writerState *RWSet[E]) (*RWSet[E], error) {
 	m.noteDependent(true)
-	out, err := setEffect(s.inner(), own.inner(), m)
+	out, err := setEffect(s.inner(), writerState.inner(), m)
 	return (*RWSet[E])(out), err
 }
 
 // Effect implements Operation, as Set.Effect.
-func (f *EWFlag) Effect(m *Minter, own *EWFlag) (*EWFlag, error) {
+func (f *EWFlag) Effect(m *Minter, writerState *EWFlag) (*EWFlag, error) {
 	m.noteDependent(!f.On()) // an enable wins regardless of what it has observed
-	out, err := setEffect(f.inner(), own.inner(), m)
+	out, err := setEffect(f.inner(), writerState.inner(), m)
 	return (*EWFlag)(out), err
 }
 
 // Effect implements Operation, as Set.Effect.
-func (f *DWFlag) Effect(m *Minter, own *DWFlag) (*DWFlag, error) {
+func (f *DWFlag) Effect(m *Minter, writerState *DWFlag) (*DWFlag, error) {
 	m.noteDependent(true)
-	out, err := setEffect(f.inner(), own.inner(), m)
+	out, err := setEffect(f.inner(), writerState.inner(), m)
 	return (*DWFlag)(out), err
 }
 
 // Effect implements Operation, as Set.Effect.
-func (r *MVRegister[V]) Effect(m *Minter, own *MVRegister[V]) (*MVRegister[V], error) {
+func (r *MVRegister[V]) Effect(m *Minter, writerState *MVRegister[V]) (*MVRegister[V], error) {
 	m.noteDependent(true)
-	out, err := setEffect(r.inner(), own.inner(), m)
+	out, err := setEffect(r.inner(), writerState.inner(), m)
 	return r.wrap(out), err
 }
 
 // Effect implements Operation, as Set.Effect.
-func (g *Graph[V]) Effect(m *Minter, own *Graph[V]) (*Graph[V], error) {
+func (g *Graph[V]) Effect(m *Minter, writerState *Graph[V]) (*Graph[V], error) {
 	m.noteDependent(observesOthers(g.items().Context()))
-	out, err := setEffect(g.items(), own.items(), m)
+	out, err := setEffect(g.items(), writerState.items(), m)
 	return graphOf(out), err
 }
 
 // Effect implements Operation, as Set.Effect.
-func (m *ORMap[K, S]) Effect(minter *Minter, own *ORMap[K, S]) (*ORMap[K, S], error) {
-	if m.IsEmpty() || admitOnly(m, own, minter) {
+func (m *ORMap[K, S]) Effect(minter *Minter, writerState *ORMap[K, S]) (*ORMap[K, S], error) {
+	if m.IsEmpty() || admitOnly(m, writerState, minter) {
 		return nil, nil
 	}
 
@@ -166,7 +166,7 @@ func (m *ORMap[K, S]) Effect(minter *Minter, own *ORMap[K, S]) (*ORMap[K, S], er
 	}
 
 	for d := range m.store.Dots() {
-		if err := minter.checkActor(d.Actor, own.Context().Contains(d)); err != nil {
+		if err := minter.checkActor(d.Actor, writerState.Context().Contains(d)); err != nil {
 			return nil, err
 		}
 	}
@@ -192,23 +192,23 @@ func (m *ORMap[K, S]) Effect(minter *Minter, own *ORMap[K, S]) (*ORMap[K, S], er
 	}
 
 	out.store.keys.ctx = deltaContext(m.Context(), &fresh, minter)
-	minter.closeGap(out.Context(), own.Context(), first)
+	minter.closeGap(out.Context(), writerState.Context(), first)
 	return orNil(out), nil
 }
 
 // The draft of a counter has the amounts that it adds and subtracts in a row of draftActor. Effect adds them to the row of m's
 // actor.
 
-// Effect implements Operation. It adds the draft's additions to the replica's row in own.
-func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
-	if admitOnly(c, own, m) {
+// Effect implements Operation. It adds the draft's additions to the replica's row in writerState.
+func (c *Counter) Effect(m *Minter, writerState *Counter) (*Counter, error) {
+	if admitOnly(c, writerState, m) {
 		return nil, nil
 	}
 
 	m.noteRowAddition()
 	for _, r := range c.rowList() {
-		ownRow := own.Row(r.actor)
-		if err := m.checkRow(r.actor, r.P <= ownRow.P && r.N <= ownRow.N); err != nil {
+		storedRow := writerState.Row(r.actor)
+		if err := m.checkRow(r.actor, r.P <= storedRow.P && r.N <= storedRow.N); err != nil {
 			return nil, err
 		}
 	}
@@ -225,7 +225,7 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 		}
 
 		mustBeReplica(m.Actor)
-		row := own.Row(m.Actor)
+		row := writerState.Row(m.Actor)
 		if r.P > 0 {
 			delta.raise(m.Actor, m.add(row.P, r.P), 0)
 		}
@@ -234,19 +234,19 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 		}
 	}
 
-	own.Join(delta)
+	writerState.Join(delta)
 	return orNil(delta), nil
 }
 
 // Effect implements Operation, as Counter.Effect.
-func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
-	if admitOnly(c, own, m) {
+func (c *GCounter) Effect(m *Minter, writerState *GCounter) (*GCounter, error) {
+	if admitOnly(c, writerState, m) {
 		return nil, nil
 	}
 
 	m.noteRowAddition()
 	for _, r := range c.rowList() {
-		if err := m.checkRow(r.actor, r.n <= own.rowList().get(r.countKey)); err != nil {
+		if err := m.checkRow(r.actor, r.n <= writerState.rowList().get(r.countKey)); err != nil {
 			return nil, err
 		}
 	}
@@ -259,24 +259,24 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 	for _, r := range c.rowList() {
 		if r.actor == draftActor {
 			mustBeReplica(m.Actor)
-			r = countEntry{countKey{actor: m.Actor}, m.add(own.Row(m.Actor), r.n)}
+			r = countEntry{countKey{actor: m.Actor}, m.add(writerState.Row(m.Actor), r.n)}
 		}
 		delta.sum.add(delta.rows.raise(r.countKey, r.n))
 	}
 
-	own.Join(delta)
+	writerState.Join(delta)
 	return orNil(delta), nil
 }
 
 // Effect implements Operation, as Counter.Effect.
-func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
-	if admitOnly(c, own, m) {
+func (c *LexCounter) Effect(m *Minter, writerState *LexCounter) (*LexCounter, error) {
+	if admitOnly(c, writerState, m) {
 		return nil, nil
 	}
 
 	m.noteRowAddition()
 	for _, r := range c.rowList() {
-		if err := m.checkRow(r.actor, r.compare(own.Row(r.actor)) <= 0); err != nil {
+		if err := m.checkRow(r.actor, r.compare(writerState.Row(r.actor)) <= 0); err != nil {
 			return nil, err
 		}
 	}
@@ -292,20 +292,20 @@ func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
 			continue
 		}
 
-		row := own.Row(m.Actor)
+		row := writerState.Row(m.Actor)
 		sum := row.V + r.V
 		delta.Join(LexCounterOp{N: r.V}.Effect(m.Actor, &row)) // nil if increments and decrements cancel out
 		m.clipped = m.clipped || row.V != sum
 	}
 
-	own.Join(delta)
+	writerState.Join(delta)
 	return orNil(delta), nil
 }
 
-// Effect implements Operation. It adds the draft's additions that the draft did not reset to the replica's row in own. It resets
-// the amounts of other replicas that the draft observed.
-func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, error) {
-	if admitOnly(c, own, m) {
+// Effect implements Operation. It adds the draft's additions that the draft did not reset to the replica's row in writerState. It
+// resets the amounts of other replicas that the draft observed.
+func (c *ResetCounter) Effect(m *Minter, writerState *ResetCounter) (*ResetCounter, error) {
+	if admitOnly(c, writerState, m) {
 		return nil, nil
 	}
 
@@ -320,7 +320,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 		return nil, nil
 	}
 
-	if err := c.checkActors(m, own); err != nil || m.options.checkOnly {
+	if err := c.checkActors(m, writerState); err != nil || m.options.checkOnly {
 		return nil, err
 	}
 
@@ -329,10 +329,10 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 		total, observed := rowsOf(t)
 		if a == BlockActor { // resets the transaction's earlier additions, which are the latest in the row of m's actor
 			if observed.P > 0 {
-				delta.rows.raise(countKey{m.Actor, observedP}, own.rows.get(countKey{m.Actor, totalP}))
+				delta.rows.raise(countKey{m.Actor, observedP}, writerState.rows.get(countKey{m.Actor, totalP}))
 			}
 			if observed.N > 0 {
-				delta.rows.raise(countKey{m.Actor, observedN}, own.rows.get(countKey{m.Actor, totalN}))
+				delta.rows.raise(countKey{m.Actor, observedN}, writerState.rows.get(countKey{m.Actor, totalN}))
 			}
 
 			return true
@@ -347,7 +347,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 		add := func(sub, n uint64) {
 			if n > 0 {
 				k := countKey{m.Actor, sub}
-				delta.rows.raise(k, m.add(own.rows.get(k), n))
+				delta.rows.raise(k, m.add(writerState.rows.get(k), n))
 			}
 		}
 
@@ -356,18 +356,18 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 		return true
 	})
 
-	own.Join(delta)
+	writerState.Join(delta)
 	return orNil(delta), nil
 }
 
 // checkActors refuses additions under any replica id other than the draft's. It allows the amounts of other actors that a reset has
 // observed.
-func (c *ResetCounter) checkActors(m *Minter, own *ResetCounter) (err error) {
+func (c *ResetCounter) checkActors(m *Minter, writerState *ResetCounter) (err error) {
 	c.rowList().eachActor(func(a Actor, t countVector) bool {
-		row, ownRow := c.Row(a), own.Row(a)
+		row, storedRow := c.Row(a), writerState.Row(a)
 		total, _ := rowsOf(t)
 		if a == m.Actor || total != (CounterRow{}) {
-			err = m.checkRow(a, row.P <= ownRow.P && row.N <= ownRow.N)
+			err = m.checkRow(a, row.P <= storedRow.P && row.N <= storedRow.N)
 		}
 
 		return err == nil
@@ -389,11 +389,11 @@ func (c *BoundedCounter) Observe(draft *BoundedCounter, _ int64) *BoundedCounter
 	return out
 }
 
-// Effect implements Operation. The draft's decrements and transfers use up the rights that the replica has in own. If these are
-// insufficient, the error is *NoRights. A draft may decrement by up to its counter's value, regardless of which replica has the
+// Effect implements Operation. The draft's decrements and transfers use up the rights that the replica has in writerState. If these
+// are insufficient, the error is *NoRights. A draft may decrement by up to its counter's value, regardless of which replica has the
 // rights; the rights are checked only here.
-func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter, error) {
-	if admitOnly(c, own, m) {
+func (c *BoundedCounter) Effect(m *Minter, writerState *BoundedCounter) (*BoundedCounter, error) {
+	if admitOnly(c, writerState, m) {
 		return nil, nil
 	}
 
@@ -408,11 +408,11 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 	if slices.ContainsFunc(c.rowList(), spends) && m.requiresSilo("only a silo knows the rights to a bounded counter") {
 		return nil, nil
 	}
-	if err := c.checkActors(m, own); err != nil || m.options.checkOnly {
+	if err := c.checkActors(m, writerState); err != nil || m.options.checkOnly {
 		return nil, err
 	}
 
-	ownCopy := own.Clone() // work on a copy, so that the change is all or nothing
+	stateCopy := writerState.Clone() // work on a copy, so that the change is all or nothing
 	delta := &BoundedCounter{}
 	var transfers countVector
 
@@ -424,7 +424,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 		case r.actor != draftActor:
 			delta.rows.raise(r.countKey, r.n)
 			if r.actor == m.Actor || r.sub == uint64(m.Actor) {
-				ownCopy.addToSums(r.countKey, ownCopy.rows.raise(r.countKey, r.n))
+				stateCopy.addToSums(r.countKey, stateCopy.rows.raise(r.countKey, r.n))
 			}
 		case r.sub == uint64(draftActor):
 			op.Inc = r.n
@@ -435,34 +435,34 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 		}
 	}
 
-	m.add(ownCopy.rows.get(countKey{m.Actor, uint64(m.Actor)}), op.Inc) // only records an overflow; see Clipped
-	opDelta, err := op.Effect(m.Actor, ownCopy)
+	m.add(stateCopy.rows.get(countKey{m.Actor, uint64(m.Actor)}), op.Inc) // only records an overflow; see Clipped
+	opDelta, err := op.Effect(m.Actor, stateCopy)
 	if err != nil {
 		return nil, err
 	}
 
 	delta.Join(opDelta)
 	for _, g := range transfers {
-		opDelta, err = (BoundedCounterOp{Give: g.n, To: Actor(g.sub)}).Effect(m.Actor, ownCopy)
+		opDelta, err = (BoundedCounterOp{Give: g.n, To: Actor(g.sub)}).Effect(m.Actor, stateCopy)
 		if err != nil {
 			return nil, err
 		}
 		delta.Join(opDelta)
 	}
 
-	own.Join(ownCopy)
+	writerState.Join(stateCopy)
 	return boundedOf(delta.rows), nil
 }
 
 // checkActors refuses increments, decrements and transfers under any replica id other than the draft's. Outside CheckDraft it
 // allows transfers by replicas other than m's, because Observe has added them.
-func (c *BoundedCounter) checkActors(m *Minter, own *BoundedCounter) error {
+func (c *BoundedCounter) checkActors(m *Minter, writerState *BoundedCounter) error {
 	for _, r := range c.rowList() {
 		isTransfer := r.sub != 0 && r.sub != uint64(r.actor)
 		if isTransfer && r.actor != m.Actor && r.sub != uint64(draftActor) && !m.options.checkOnly {
 			continue
 		}
-		if err := m.checkRow(r.actor, r.n <= own.rowList().get(r.countKey)); err != nil {
+		if err := m.checkRow(r.actor, r.n <= writerState.rowList().get(r.countKey)); err != nil {
 			return err
 		}
 	}
@@ -492,12 +492,12 @@ func (s stamp) minTimestamp(now int64) int64 {
 }
 
 // Effect implements Operation. The write gets the id of the replica.
-func (r *Register[V]) Effect(m *Minter, own *Register[V]) (*Register[V], error) {
-	if r.IsEmpty() || admitOnly(r, own, m) {
+func (r *Register[V]) Effect(m *Minter, writerState *Register[V]) (*Register[V], error) {
+	if r.IsEmpty() || admitOnly(r, writerState, m) {
 		return nil, nil
 	}
 
-	s, err := r.stamp.withActor(m, m.options.checkOnly && r.LessOrEqual(own))
+	s, err := r.stamp.withActor(m, m.options.checkOnly && r.LessOrEqual(writerState))
 	if err != nil || m.options.checkOnly {
 		return nil, err
 	}
@@ -508,7 +508,7 @@ func (r *Register[V]) Effect(m *Minter, own *Register[V]) (*Register[V], error) 
 }
 
 // withActor returns the stamp with m's actor in place of draftActor. It checks the stamp of any other actor with m.checkActor,
-// where known reports whether own has that write.
+// where known reports whether the writer state has that write.
 func (s stamp) withActor(m *Minter, known bool) (stamp, error) {
 	switch {
 	case s.actor != draftActor:
@@ -538,14 +538,14 @@ func (m *RegisterMap[K, V]) Observe(draft *RegisterMap[K, V], now int64) *Regist
 }
 
 // Effect implements Operation. The writes get the id of the replica.
-func (m *RegisterMap[K, V]) Effect(minter *Minter, own *RegisterMap[K, V]) (_ *RegisterMap[K, V], err error) {
-	if admitOnly(m, own, minter) {
+func (m *RegisterMap[K, V]) Effect(minter *Minter, writerState *RegisterMap[K, V]) (_ *RegisterMap[K, V], err error) {
+	if admitOnly(m, writerState, minter) {
 		return nil, nil
 	}
 
 	out := m.emptyLike()
 	for k, e := range m.entryMap().all {
-		current, ok := own.entryMap().get(k)
+		current, ok := writerState.entryMap().get(k)
 		e.stamp, err = e.stamp.withActor(minter, ok && e.stamp.timestamp <= current.stamp.timestamp)
 		if err != nil {
 			return nil, err

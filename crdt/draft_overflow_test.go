@@ -31,13 +31,13 @@ func overfills[L crdt.Lattice[L], N any](empty L, add func(L, crdt.Actor, N) L, 
 		require.ErrorIs(t, err, crdt.ErrOverflow)
 
 		m := &crdt.Minter{Actor: 1}
-		own := crdt.NewLexPair(empty.Clone(), empty.Clone())
-		_, err = crdt.Effect(crdt.NewLexPair(draft, empty), m, own)
+		writerState := crdt.NewLexPair(empty.Clone(), empty.Clone())
+		_, err = crdt.Effect(crdt.NewLexPair(draft, empty), m, writerState)
 		require.ErrorIs(t, err, crdt.ErrOverflow)
-		require.True(t, own.IsEmpty())
+		require.True(t, writerState.IsEmpty())
 
 		m.Replay()
-		_, err = crdt.Effect(crdt.NewLexPair(draft, empty), m, own)
+		_, err = crdt.Effect(crdt.NewLexPair(draft, empty), m, writerState)
 		require.NoError(t, err, "format 5 took every name in a first part for observed")
 		_, err = crdt.Effect(draft, m, empty.Clone())
 		require.ErrorAs(t, err, new(*crdt.ForeignChange), "as in format 5")
@@ -68,8 +68,8 @@ func TestADecrementAfterAnOverflowNamesIt(t *testing.T) {
 func TestAnEffectThatFailsHasClippedNothing(t *testing.T) {
 	of := func(a crdt.Actor) *crdt.GCounter { return new(crdt.GCounter).Add(a, math.MaxUint64) }
 	m := &crdt.Minter{Actor: 1}
-	own := crdt.NewPair(of(1), new(crdt.GCounter))
-	_, err := crdt.Effect(crdt.NewPair(of(crdt.NewDraft().Actor), of(2)), m, own)
+	writerState := crdt.NewPair(of(1), new(crdt.GCounter))
+	_, err := crdt.Effect(crdt.NewPair(of(crdt.NewDraft().Actor), of(2)), m, writerState)
 	require.ErrorAs(t, err, new(*crdt.ForeignChange))
 	require.False(t, m.Clipped())
 }

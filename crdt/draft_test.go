@@ -42,11 +42,11 @@ func TestDraftsOfSeveralChanges(t *testing.T) {
 	d := r.Add(draftActor, 5)
 	d.Join(r.Reset())
 	d.Join(r.Add(draftActor, 2))
-	own := NewResetCounter()
-	got, err := Effect(d, m, own)
+	writerState := NewResetCounter()
+	got, err := Effect(d, m, writerState)
 	require.NoError(t, err)
 	require.EqualValues(t, 2, got.Value())
-	require.EqualValues(t, 2, own.Row(7).P)
+	require.EqualValues(t, 2, writerState.Row(7).P)
 }
 
 // A write that no replica has observed has no time, and must not win for ever.
@@ -118,7 +118,7 @@ func TestDraftsOfAnEpochThatHasEnded(t *testing.T) {
 	type epochs = *LexPair[*MaxRegister[uint64], *Counter]
 	codec := LexPairCodec(MaxRegisterCodec(uintCodec()), CodecOf(DecodeCounter))
 	state := EmptyState(codec)
-	own := EmptyState(codec)
+	writerState := EmptyState(codec)
 	m := &Minter{Actor: 3}
 	epoch := func(n uint64) func(r *MaxRegister[uint64]) *MaxRegister[uint64] {
 		return func(r *MaxRegister[uint64]) *MaxRegister[uint64] { return r.Set(n) }
@@ -128,7 +128,7 @@ func TestDraftsOfAnEpochThatHasEnded(t *testing.T) {
 	}
 
 	perform := func(draft epochs) {
-		delta, err := Effect(draft, m, own)
+		delta, err := Effect(draft, m, writerState)
 		require.NoError(t, err)
 		state.Join(delta)
 	}
@@ -140,7 +140,7 @@ func TestDraftsOfAnEpochThatHasEnded(t *testing.T) {
 	perform(late)
 	perform(add(state.Clone(), 2))
 	require.EqualValues(t, 7, state.Second().Value())
-	require.EqualValues(t, 7, own.Second().Value())
+	require.EqualValues(t, 7, writerState.Second().Value())
 }
 
 // A draft that claims to know something of the actor that only that actor can know is refused: dots that are
@@ -201,8 +201,8 @@ func TestDraftsThatClaimWhatNobodyWrote(t *testing.T) {
 	require.NoError(t, effectError(set, &Minter{Actor: 7, Next: 5}, NewSet[string]()))
 }
 
-func effectError[L Lattice[L]](draft L, m *Minter, own L) error {
-	_, err := Effect(draft, m, own)
+func effectError[L Lattice[L]](draft L, m *Minter, writerState L) error {
+	_, err := Effect(draft, m, writerState)
 	return err
 }
 
@@ -314,9 +314,9 @@ func TestDraftsInOtherNamesAreRefused(t *testing.T) {
 }
 
 // foreignError is that of Effect, which CheckDraft says too.
-func foreignError[L Lattice[L]](draft, own L) error {
-	_, err := Effect(draft, &Minter{Actor: 7, Next: 10}, own)
-	if said := CheckDraft(draft, own); said == nil || err == nil || said.Error() != err.Error() {
+func foreignError[L Lattice[L]](draft, writerState L) error {
+	_, err := Effect(draft, &Minter{Actor: 7, Next: 10}, writerState)
+	if said := CheckDraft(draft, writerState); said == nil || err == nil || said.Error() != err.Error() {
 		return fmt.Errorf("CheckDraft of %v: %v, Effect: %v", draft, said, err)
 	}
 	return err
@@ -399,11 +399,11 @@ func TestRefusedDraftsLeaveNoTrace(t *testing.T) {
 	give, err := c.Transfer(as.Actor, 2, 5)
 	require.NoError(t, err)
 	both.Join(give)
-	own := state.Own(1)
-	before := own.Clone()
-	refused("BoundedCounter", func(m *Minter) error { return effectError(state.Observe(both, 0), m, own) })
-	require.True(t, own.Equal(before), "%v", own.rows)
-	require.Equal(t, before.Value(), own.Value())
+	writerState := state.Own(1)
+	before := writerState.Clone()
+	refused("BoundedCounter", func(m *Minter) error { return effectError(state.Observe(both, 0), m, writerState) })
+	require.True(t, writerState.Equal(before), "%v", writerState.rows)
+	require.Equal(t, before.Value(), writerState.Value())
 
 	names := NewSet[string]().Add(as, "x")
 	pair := NewPair(NewCounter(), NewPair(NewSet[string](), NewBoundedCounter()))
@@ -444,13 +444,13 @@ func TestRefusedDraftsLeaveNoTrace(t *testing.T) {
 func TestLexCounterDraftsThatCancelOut(t *testing.T) {
 	t.Parallel()
 
-	own := NewLexCounter()
+	writerState := NewLexCounter()
 	c := NewLexCounter()
 	as := NewDraft()
-	own.Add(1, 7)
+	writerState.Add(1, 7)
 	draft := c.Add(as.Actor, 3)
 	draft.Join(c.Add(as.Actor, -3))
-	delta, err := Effect(draft, &Minter{Actor: 1}, own)
+	delta, err := Effect(draft, &Minter{Actor: 1}, writerState)
 	require.NoError(t, err)
 	require.Nil(t, delta)
 }

@@ -21,8 +21,8 @@ func (w *stampsWrapper) Clone() *stampsWrapper {
 	return &stampsWrapper{name: w.name.Clone()}
 }
 
-func (w *stampsWrapper) Effect(m *Minter, own *stampsWrapper) (*stampsWrapper, error) {
-	name, err := w.name.Effect(m, own.name)
+func (w *stampsWrapper) Effect(m *Minter, writerState *stampsWrapper) (*stampsWrapper, error) {
+	name, err := w.name.Effect(m, writerState.name)
 	return &stampsWrapper{name: name}, err
 }
 

@@ -129,8 +129,8 @@ func Dependent[L Lattice[L]](draft L) bool {
 	dependent := false
 	if !draft.IsEmpty() {
 		if op, ok := any(draft).(Operation[L]); ok {
-			own := draft.Clone() // any state will do, because a check creates no delta
-			_, _ = op.Effect(&Minter{Actor: draftActor, options: effectOptions{checkOnly: true, inLexFirst: true, dependent: &dependent}}, own)
+			writerState := draft.Clone() // any state will do, because a check creates no delta
+			_, _ = op.Effect(&Minter{Actor: draftActor, options: effectOptions{checkOnly: true, inLexFirst: true, dependent: &dependent}}, writerState)
 		}
 	}
 

@@ -8,10 +8,10 @@ import (
 )
 
 // GMap is a grow-only map of lattices. Keys are never removed, and the values of a key are joined. A key whose value
-// is the least state is not in the map. Values that mint dots need a Minter for each key, or one for all keys (then
+// is empty is not in the map. Values that mint dots need a Minter for each key, or one for all keys (then
 // see [CloseGaps]). Unlike the values of an [ORMap], they share no context.
 //
-// Create a GMap with NewGMap. A zero GMap takes the codec of keys and the function least (see NewGMap) from what is joined into
+// Create a GMap with NewGMap. A zero GMap takes the codec of keys and the function newValue (see NewGMap) from what is joined into
 // it. Without a codec it panics when it iterates, hashes or computes digests. nil reads as empty. A GMap is not safe for
 // concurrent use while it is being changed.
 //
@@ -19,15 +19,15 @@ import (
 // and of "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018). Its deltas contain the keys that
 // changed.
 type GMap[K comparable, L Lattice[L]] struct {
-	keys    Codec[K]
-	least   func() L
-	entries keyMap[K, L] // no value is empty
+	keys     Codec[K]
+	newValue func() L
+	entries  keyMap[K, L] // no value is empty
 }
 
-// NewGMap returns an empty map. Hash, Digest, Since and the order of iteration use the codec keys. least returns the initial
+// NewGMap returns an empty map. Hash, Digest, Since and the order of iteration use the codec keys. newValue returns the initial
 // value of a key, for example func() *Counter { return NewCounter() }.
-func NewGMap[K comparable, L Lattice[L]](keys Codec[K], least func() L) *GMap[K, L] {
-	return &GMap[K, L]{keys: keys, least: least}
+func NewGMap[K comparable, L Lattice[L]](keys Codec[K], newValue func() L) *GMap[K, L] {
+	return &GMap[K, L]{keys: keys, newValue: newValue}
 }
 
 func (m *GMap[K, L]) entryMap() (none keyMap[K, L]) {
@@ -37,15 +37,15 @@ func (m *GMap[K, L]) entryMap() (none keyMap[K, L]) {
 	return m.entries
 }
 
-// emptyLike returns an empty map with m's codec and least function.
+// emptyLike returns an empty map with m's codec and newValue function.
 func (m *GMap[K, L]) emptyLike() *GMap[K, L] {
 	if m == nil {
 		return &GMap[K, L]{}
 	}
-	return NewGMap(m.keys, m.least)
+	return NewGMap(m.keys, m.newValue)
 }
 
-func (m *GMap[K, L]) put(k preserved[K], v L) { m.entries.put(k, v) }
+func (m *GMap[K, L]) put(k withRaw[K], v L) { m.entries.put(k, v) }
 
 // Get returns the value of k, and whether there is one. Do not change the value.
 func (m *GMap[K, L]) Get(k K) (v L, ok bool) {
@@ -91,10 +91,10 @@ func (m *GMap[K, L]) Update(k K, mutate func(L) L) *GMap[K, L] {
 	key := canonical(k) // never a variant (see keyMap) that another build wrote, because it is arbitrary which variants have arrived
 	v, ok := m.entries.get(key)
 	if !ok {
-		if m.least == nil {
+		if m.newValue == nil {
 			panic("crdt: a GMap that is changed needs its values' least state: make it by NewGMap")
 		}
-		v = m.least()
+		v = m.newValue()
 	}
 
 	inner := mutate(v)
@@ -118,15 +118,15 @@ func (m *GMap[K, L]) Join(delta *GMap[K, L]) *GMap[K, L] {
 	if m.keys.Append == nil {
 		m.keys = delta.keys
 	}
-	if m.least == nil {
-		m.least = delta.least
+	if m.newValue == nil {
+		m.newValue = delta.newValue
 	}
 
 	var novelty *GMap[K, L]
 	for k, deltaValue := range delta.entries.all {
 		value, ok := m.entries.get(k)
-		if !ok && m.least != nil {
-			value = m.least() // it has the value's codecs, which the delta may lack
+		if !ok && m.newValue != nil {
+			value = m.newValue() // it has the value's codecs, which the delta may lack
 		}
 
 		valueNovelty := joinPart(&value, deltaValue)
@@ -197,7 +197,7 @@ func (m *GMap[K, L]) Parts() []*GMap[K, L] {
 }
 
 // eachKeyState calls f with every entry.
-func (m *GMap[K, L]) eachKeyState(f func(preserved[K], keyState)) {
+func (m *GMap[K, L]) eachKeyState(f func(withRaw[K], keyState)) {
 	var buf []byte
 	for k, v := range m.entryMap().all {
 		mustHaveCodec(m.keys)
@@ -207,7 +207,7 @@ func (m *GMap[K, L]) eachKeyState(f func(preserved[K], keyState)) {
 }
 
 func (m *GMap[K, L]) keyStates() keyStates {
-	return func(f func(keyState)) { m.eachKeyState(func(_ preserved[K], s keyState) { f(s) }) }
+	return func(f func(keyState)) { m.eachKeyState(func(_ withRaw[K], s keyState) { f(s) }) }
 }
 
 // Hash implements Lattice. It hashes all values.
@@ -225,8 +225,8 @@ func (m *GMap[K, L]) Since(digest []byte) (*GMap[K, L], error) {
 		return nil, err
 	}
 
-	byKey := make(map[uint64][]preserved[K])
-	m.eachKeyState(func(k preserved[K], s keyState) { byKey[s.key] = append(byKey[s.key], k) })
+	byKey := make(map[uint64][]withRaw[K])
+	m.eachKeyState(func(k withRaw[K], s keyState) { byKey[s.key] = append(byKey[s.key], k) })
 	delta := m.emptyLike()
 	d.eachMissing(m.keyStates(), func(s keyState, valueDigest []byte) {
 		for _, k := range byKey[s.key] {
@@ -257,7 +257,7 @@ func (m *GMap[K, L]) String() string {
 	entries := m.All()
 	if m.emptyLike().keys.Append == nil {
 		entries = func(yield func(K, L) bool) {
-			m.entryMap().all(func(k preserved[K], v L) bool { return yield(k.v, v) })
+			m.entryMap().all(func(k withRaw[K], v L) bool { return yield(k.v, v) })
 		}
 	}
 
@@ -277,10 +277,10 @@ func (m *GMap[K, L]) EncodedSize(keys Codec[K], values Codec[L]) int {
 	return len(m.Append(nil, keys, values))
 }
 
-// DecodeGMap decodes a map from all of b. least is the function that NewGMap takes. Invalid input returns a *DecodeError. This
-// includes an entry whose value is the least state.
-func DecodeGMap[K comparable, L Lattice[L]](b []byte, keys Codec[K], values Codec[L], least func() L) (*GMap[K, L], error) {
-	m := NewGMap(keys, least)
+// DecodeGMap decodes a map from all of b. newValue is the function that NewGMap takes. Invalid input returns a *DecodeError. This
+// includes an entry whose value is empty.
+func DecodeGMap[K comparable, L Lattice[L]](b []byte, keys Codec[K], values Codec[L], newValue func() L) (*GMap[K, L], error) {
+	m := NewGMap(keys, newValue)
 	r := reader{message: "GMap", b: b}
 	r.version()
 

@@ -136,7 +136,7 @@ func (g *Graph[V]) AddVertex(m *Minter, vs ...V) *Graph[V] {
 }
 
 // RemoveVertex removes vertices and their edges, and returns the delta, or nil if there was nothing to remove. It
-// removes only what is seen here.
+// removes only what this replica has seen.
 func (g *Graph[V]) RemoveVertex(vs ...V) *Graph[V] {
 	var op SetOp[graphItem[V]]
 	for _, v := range vs {
@@ -158,8 +158,8 @@ func (g *Graph[V]) AddEdge(m *Minter, from, to V) (*Graph[V], error) {
 	return g.perform(m, SetOp[graphItem[V]]{Add: []graphItem[V]{edgeOf(from, to)}}), nil
 }
 
-// RemoveEdge removes an edge, and returns the delta, or nil if it was not in the graph. It removes only what is seen
-// here.
+// RemoveEdge removes an edge, and returns the delta, or nil if it was not in the graph. It removes only what this replica
+// has seen.
 func (g *Graph[V]) RemoveEdge(from, to V) *Graph[V] {
 	return g.perform(nil, SetOp[graphItem[V]]{Remove: []graphItem[V]{edgeOf(from, to)}})
 }

@@ -110,7 +110,7 @@ func orderOf[E comparable](facts *twoPhaseState[orderFact[E]]) *PartialOrder[E] 
 }
 
 // indexFact adds a new fact to the derived maps.
-func (o *PartialOrder[E]) indexFact(fact preserved[orderFact[E]]) {
+func (o *PartialOrder[E]) indexFact(fact withRaw[orderFact[E]]) {
 	if fact.raw.isUndecodable() {
 		return
 	}
@@ -186,7 +186,7 @@ func (o *PartialOrder[E]) Remove(e E) (*PartialOrder[E], error) {
 
 		r := reader{b: f.append(nil, removes.codec)}
 		r.next()
-		removal, err := decodePreserved(removes.codec, appendUint(appendBytes(nil, 1, r.bytes()), 2, 1))
+		removal, err := decodeWithRaw(removes.codec, appendUint(appendBytes(nil, 1, r.bytes()), 2, 1))
 		if err != nil {
 			return nil, err
 		}

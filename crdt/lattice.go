@@ -1,7 +1,7 @@
 package crdt
 
 // Lattice is the interface of all types of this package: states with an order, in which any two have a least upper bound. L is
-// the pointer type itself. nil is the least state (bottom), and methods return it for a delta that changes nothing. A nil L can
+// the pointer type itself. nil is the empty state (bottom), and methods return it for a delta that changes nothing. A nil L can
 // be read and cloned like an empty state. Only Join and mutators need a state that is not nil.
 //
 // A composed type (Pair, LexPair, GMap, or a struct with a Layout) holds its parts as lattices, and nil for an empty
@@ -32,7 +32,7 @@ type Lattice[L any] interface {
 	Equal(other L) bool
 	// Clone returns a copy; changing one does not change the other.
 	Clone() L
-	// IsEmpty reports whether this is the least state, as nil is.
+	// IsEmpty reports whether this is the empty state, as nil is.
 	IsEmpty() bool
 	// Size is the number of elements, rows or entries in the state. For a delta, this is what it costs to send,
 	// besides the causal context.

@@ -122,15 +122,15 @@ func recordOf[V any](e *mapEntry[V], values Codec[V]) record {
 }
 
 // entryOf is the inverse of recordOf. A record that the codec refuses is stored as undecodable, like a value of another build (see
-// preserved.go).
+// rawbytes.go).
 func entryOf[V any](r record, values Codec[V]) mapEntry[V] {
 	e := mapEntry[V]{stamp: r.stamp, live: r.live, history: r.history()}
 	if r.live {
 		var err error
 		whole := r.assemble()
-		e.value, err = decodePreserved(values, whole)
+		e.value, err = decodeWithRaw(values, whole)
 		if err != nil {
-			e.value = preserved[V]{raw: &rawBytes{string(whole), true}}
+			e.value = withRaw[V]{raw: &rawBytes{string(whole), true}}
 		}
 	}
 
@@ -195,7 +195,7 @@ func decodeMergingMap[K comparable, V any](b []byte, keys Codec[K], values Codec
 	// bytes in a dry run. So during a dry run, each part is decoded separately.
 	meterPart := func(part []byte) {
 		if meter.Counts(part) {
-			_, _ = decodePreserved(values, part)
+			_, _ = decodeWithRaw(values, part)
 		}
 	}
 

@@ -72,7 +72,7 @@ func (m *ORMap[K, S]) Update(k K, f func(S) Change[S]) *ORMap[K, S] {
 	return m.Apply(m.store.Update(k, f))
 }
 
-// Remove removes keys, and returns the delta, or nil if none was in the map. It removes only what is seen here of
+// Remove removes keys, and returns the delta, or nil if none was in the map. It removes only what this replica has seen of
 // their values.
 func (m *ORMap[K, S]) Remove(ks ...K) *ORMap[K, S] { return m.Apply(m.store.Remove(ks...)) }
 
@@ -121,7 +121,7 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 		m.encode = delta.encode
 	}
 
-	// First find all changes, then apply them. removed has the dots that are live here and dead in the delta. fresh has the dots
+	// First find all changes, then apply them. removed has the dots that are live in m and dead in the delta. fresh has the dots
 	// that m has not seen, and added has the dots to copy from the delta. The returned delta has all of these.
 	var removed []Dot
 	for _, run := range deltaKeys.ctx.runs {
@@ -151,7 +151,7 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 		return nil
 	}
 
-	// A dot that is live in the delta is either already live here, dead here (and stays dead), or fresh.
+	// A dot that is live in the delta is either already live in m, dead in m (and stays dead), or fresh.
 	for _, run := range fresh.runs {
 		deltaKeys.live.within(run, func(d Dot, k K) {
 			added = append(added, d)
@@ -268,7 +268,7 @@ func (m *ORMap[K, S]) Parts() []*ORMap[K, S] {
 // withValues returns the part of m that has the context and the live dots of the given set, with m's values for those dots.
 func (m *ORMap[K, S]) withValues(dots *Set[K]) *ORMap[K, S] {
 	out := &ORMap[K, S]{encode: m.encode}
-	for d := range dots.allPreserved {
+	for d := range dots.allWithRaw {
 		out.store.Take(&m.store, d, d)
 	}
 

@@ -28,8 +28,8 @@ type DotStore[S any] interface {
 	// Dots yields each live dot once, in order. The store does not change meanwhile.
 	Dots() iter.Seq[Dot]
 	// Take copies the value that the dot d holds in src into this store, under the live dot newDot. d must be live in src, and
-	// newDot must not be live here. Except when a draft (see [Operation]) or an operation takes effect, newDot is equal to d. Take
-	// does not change src.
+	// newDot must not be live in this store. Except when a draft (see [Operation]) or an operation takes effect, newDot is equal to d.
+	// Take does not change src.
 	Take(src S, d, newDot Dot)
 	// Drop removes a live dot, and its value.
 	Drop(d Dot)
@@ -97,7 +97,7 @@ func (s *SetStore[E]) Remove(es ...E) Change[*SetStore[E]] {
 // Clear returns the change that removes all elements.
 func (s *SetStore[E]) Clear() Change[*SetStore[E]] { return reset(s) }
 
-// Apply prepares a set operation here and returns its change. m may be nil if the operation adds nothing.
+// Apply prepares a set operation on this store and returns its change. m may be nil if the operation adds nothing.
 func (s *SetStore[E]) Apply(m *Minter, op SetOp[E]) (c Change[*SetStore[E]]) {
 	delta := s.inner().Prepare(op).Effect(m)
 	if delta == nil {
@@ -119,10 +119,10 @@ func (s *SetStore[E]) New() *SetStore[E] { return &SetStore[E]{} }
 func (s *SetStore[E]) NumDots() int { return s.inner().Size() }
 
 // Dots implements DotStore.
-func (s *SetStore[E]) Dots() iter.Seq[Dot] { return keysOf(s.allPreserved()) }
+func (s *SetStore[E]) Dots() iter.Seq[Dot] { return keysOf(s.allWithRaw()) }
 
-// allPreserved yields each live dot with its element, including elements that this build cannot decode; see preserved.go.
-func (s *SetStore[E]) allPreserved() iter.Seq2[Dot, preserved[E]] { return s.inner().allPreserved }
+// allWithRaw yields each live dot with its element, including elements that this build cannot decode; see rawbytes.go.
+func (s *SetStore[E]) allWithRaw() iter.Seq2[Dot, withRaw[E]] { return s.inner().allWithRaw }
 
 // Take implements DotStore.
 func (s *SetStore[E]) Take(src *SetStore[E], d, newDot Dot) {
@@ -150,7 +150,7 @@ func (s *SetStore[E]) MarshalJSON() ([]byte, error) { return marshalItems(s.All(
 
 // SetStoreCodec encodes set stores, message SetStore of crdt.proto.
 func SetStoreCodec[E comparable](elements Codec[E]) Codec[*SetStore[E]] {
-	return storeCodec("SetStore", preservedCodec(elements), (*SetStore[E]).allPreserved, func(s *SetStore[E], r reader, row dotRow[preserved[E]]) {
+	return storeCodec("SetStore", codecWithRaw(elements), (*SetStore[E]).allWithRaw, func(s *SetStore[E], r reader, row dotRow[withRaw[E]]) {
 		flat := s.set.live.flat()
 		n := len(row.counters)
 		if len(flat)+n > max(1, cap(flat)) { // meter.Grow is slices.Grow, counted against the memory limit for untrusted input

@@ -20,7 +20,7 @@ func storeCodec[S DotStore[S], V any](
 		Append: func(b []byte, s S) []byte { return appendDotRows(b, all(s), values) },
 		Decode: func(b []byte) (S, error) {
 			var none S
-			meter.Take(b, 1, unsafe.Sizeof(preserved[V]{})) // counts the allocation against the memory limit for untrusted input
+			meter.Take(b, 1, unsafe.Sizeof(withRaw[V]{})) // counts the allocation against the memory limit for untrusted input
 			s := none.New()
 			r := reader{message: message, b: b}
 			var last Actor

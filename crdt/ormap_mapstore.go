@@ -15,7 +15,7 @@ import (
 
 // A MapStore has two indexes of its live dots, which Take and Drop keep consistent. keys maps a dot to its key, and values maps a
 // key to the dot store that has the dot. keys is a Set only to share the code for contexts, digests and the original bytes of keys
-// that another build wrote (preserved.go). Its dots change through putDot and dropDot, because the methods of a large liveStore
+// that another build wrote (rawbytes.go). Its dots change through putDot and dropDot, because the methods of a large liveStore
 // would also maintain an index by element.
 
 // MapStore is a map of dot stores, and is itself a dot store. An [ORMap] consists of a MapStore and a context, and a MapStore as
@@ -142,7 +142,7 @@ func (s *MapStore[K, S]) Update(k K, f func(S) Change[S]) (c Change[*MapStore[K,
 	return c
 }
 
-// Remove returns the change that removes keys. It removes only what is seen here of their values. If another replica
+// Remove returns the change that removes keys. It removes only what this replica has seen of their values. If another replica
 // changes a value at the same time, that change stays, and so does the key.
 func (s *MapStore[K, S]) Remove(ks ...K) (c Change[*MapStore[K, S]]) {
 	var dots []Dot
@@ -323,7 +323,7 @@ func appendSorted[K comparable, V any](b []byte, field int32, m keyMap[K, V], ke
 }
 
 // readEntry reads a key, as readKey does, and a value.
-func readEntry[K comparable, V any](r *reader, last []byte, keys Codec[K], values Codec[V]) (k preserved[K], v V, raw []byte) {
+func readEntry[K comparable, V any](r *reader, last []byte, keys Codec[K], values Codec[V]) (k withRaw[K], v V, raw []byte) {
 	k, raw = readKey(r, last, keys)
 	if r.required(2, "the value") {
 		meter.Take(r.b, 1, valueBytes+unsafe.Sizeof(k))
@@ -334,13 +334,13 @@ func readEntry[K comparable, V any](r *reader, last []byte, keys Codec[K], value
 }
 
 // readKey reads field 1 as a key, and also returns its bytes. They must sort after last, unless last is nil.
-func readKey[K comparable](r *reader, last []byte, keys Codec[K]) (k preserved[K], raw []byte) {
+func readKey[K comparable](r *reader, last []byte, keys Codec[K]) (k withRaw[K], raw []byte) {
 	if !r.required(1, "the key") {
 		return k, nil
 	}
 
 	reread := *r // reads the field again, for its bytes
-	k = readPreserved(r, keys)
+	k = readWithRaw(r, keys)
 	checkKey(r, k.v)
 	raw = reread.bytes()
 	if raw == nil {

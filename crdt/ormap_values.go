@@ -117,9 +117,9 @@ func (s *dotRows[V]) all() iter.Seq2[Dot, V] {
 
 // ValueStore is a multi-value register as a value of an [ORMap]. A write replaces the values that it has seen. Concurrent writes
 // are all kept until the next write. Values are not copied and must not be changed. nil reads as empty.
-type ValueStore[V any] struct{ dots dotRows[preserved[V]] }
+type ValueStore[V any] struct{ dots dotRows[withRaw[V]] }
 
-// Set returns the change that replaces all values seen here by v, under a fresh dot of m.
+// Set returns the change that replaces all locally observed values by v, under a fresh dot of m.
 func (s *ValueStore[V]) Set(m *Minter, v V) Change[*ValueStore[V]] {
 	c := reset(s)
 	d := m.Mint()
@@ -130,13 +130,13 @@ func (s *ValueStore[V]) Set(m *Minter, v V) Change[*ValueStore[V]] {
 	return c
 }
 
-// Clear returns the change that removes all values seen here.
+// Clear returns the change that removes all locally observed values.
 func (s *ValueStore[V]) Clear() Change[*ValueStore[V]] { return reset(s) }
 
 // AllDots yields the values with their dots, in order.
 func (s *ValueStore[V]) AllDots() iter.Seq2[Dot, V] {
 	return func(yield func(Dot, V) bool) {
-		for d, k := range s.allPreserved() {
+		for d, k := range s.allWithRaw() {
 			if !k.raw.isUndecodable() && !yield(d, k.v) {
 				return
 			}
@@ -144,10 +144,10 @@ func (s *ValueStore[V]) AllDots() iter.Seq2[Dot, V] {
 	}
 }
 
-// allPreserved is like AllDots, but includes the values that this build cannot decode; see preserved.go.
-func (s *ValueStore[V]) allPreserved() iter.Seq2[Dot, preserved[V]] {
+// allWithRaw is like AllDots, but includes the values that this build cannot decode; see rawbytes.go.
+func (s *ValueStore[V]) allWithRaw() iter.Seq2[Dot, withRaw[V]] {
 	if s == nil {
-		return func(func(Dot, preserved[V]) bool) {}
+		return func(func(Dot, withRaw[V]) bool) {}
 	}
 	return s.dots.all()
 }
@@ -175,7 +175,7 @@ func (s *ValueStore[V]) NumDots() int {
 }
 
 // Dots implements DotStore.
-func (s *ValueStore[V]) Dots() iter.Seq[Dot] { return keysOf(s.allPreserved()) }
+func (s *ValueStore[V]) Dots() iter.Seq[Dot] { return keysOf(s.allWithRaw()) }
 
 // Take implements DotStore.
 func (s *ValueStore[V]) Take(src *ValueStore[V], d, newDot Dot) {
@@ -195,8 +195,8 @@ func (s *ValueStore[V]) MarshalJSON() ([]byte, error) { return marshalItems(s.Al
 
 // ValueStoreCodec encodes value stores, message ValueStore of crdt.proto.
 func ValueStoreCodec[V any](values Codec[V]) Codec[*ValueStore[V]] {
-	return storeCodec("ValueStore", preservedCodec(values), (*ValueStore[V]).allPreserved,
-		func(s *ValueStore[V], r reader, row dotRow[preserved[V]]) { s.dots.add(r, row) })
+	return storeCodec("ValueStore", codecWithRaw(values), (*ValueStore[V]).allWithRaw,
+		func(s *ValueStore[V], r reader, row dotRow[withRaw[V]]) { s.dots.add(r, row) })
 }
 
 // CounterStore is a counter as a value of an [ORMap]. Each addition is a dot with its amount, so a reset removes exactly the
@@ -223,7 +223,7 @@ func (s *CounterStore) Add(m *Minter, n int64) (c Change[*CounterStore]) {
 	return c
 }
 
-// Reset returns the change that removes the additions seen here.
+// Reset returns the change that removes the locally observed additions.
 func (s *CounterStore) Reset() Change[*CounterStore] { return reset(s) }
 
 // Value returns the sum. It is exact while the true sum fits int64. Beyond that, it wraps around modulo 2^64, in the
@@ -309,7 +309,7 @@ func CounterStoreCodec() Codec[*CounterStore] {
 // off.
 type FlagStore struct{ dots dotRows[struct{}] }
 
-// Enable returns the change that turns the flag on. A fresh dot of m replaces the dots seen here.
+// Enable returns the change that turns the flag on. A fresh dot of m replaces the locally observed dots.
 func (s *FlagStore) Enable(m *Minter) Change[*FlagStore] {
 	c := reset(s)
 	d := m.Mint()
@@ -320,7 +320,7 @@ func (s *FlagStore) Enable(m *Minter) Change[*FlagStore] {
 	return c
 }
 
-// Disable returns the change that turns the flag off. It removes only the enables seen here.
+// Disable returns the change that turns the flag off. It removes only the locally observed enables.
 func (s *FlagStore) Disable() Change[*FlagStore] { return reset(s) }
 
 // Enabled reports whether the flag is on.

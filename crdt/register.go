@@ -46,7 +46,7 @@ type Register[V any] struct {
 	codec Codec[V]
 	set   bool
 	stamp stamp
-	value preserved[V] // with its original bytes, if another build wrote it
+	value withRaw[V] // with its original bytes, if another build wrote it
 }
 
 // NewRegister returns a register without a value.
@@ -210,7 +210,7 @@ func DecodeRegister[V any](b []byte, codec Codec[V]) (*Register[V], error) {
 		case 3:
 			out.stamp.actor = Actor(r.uint())
 		case 4:
-			out.set, out.value = true, readPreserved(&r, codec)
+			out.set, out.value = true, readWithRaw(&r, codec)
 		}
 	}
 

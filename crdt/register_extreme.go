@@ -15,7 +15,7 @@ type extreme[V any] struct {
 	codec Codec[V]
 	order func(a, b V) int
 	set   bool
-	value preserved[V] // see preserved.go; never undecodable, because such a value cannot be ordered
+	value withRaw[V] // see rawbytes.go; never undecodable, because such a value cannot be ordered
 }
 
 // adopt copies the codec and the order from o if x lacks them.
@@ -122,7 +122,7 @@ func (x *extreme[V]) decode(b []byte, message string) (*extreme[V], error) {
 
 	for r.optional(2) {
 		reread := r
-		x.set, x.value = true, readPreserved(&r, x.codec)
+		x.set, x.value = true, readWithRaw(&r, x.codec)
 		if x.value.raw.isUndecodable() {
 			decodeValue(&reread, x.codec) // an undecodable value cannot be ordered, so fail with the codec's error
 			return nil, reread.err

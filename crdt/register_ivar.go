@@ -22,7 +22,7 @@ import (
 type IVar[V any] struct {
 	codec Codec[V]
 	state ivarState
-	value preserved[V] // with its original bytes, if another build wrote it
+	value withRaw[V] // with its original bytes, if another build wrote it
 }
 
 type ivarState uint8
@@ -98,7 +98,7 @@ func (x *IVar[V]) Join(delta *IVar[V]) *IVar[V] {
 		x.state, x.value = delta.state, delta.value
 	} else {
 		x.state = ivarConflict
-		x.value = preserved[V]{}
+		x.value = withRaw[V]{}
 	}
 
 	novelty := delta.Clone()
@@ -202,7 +202,7 @@ func DecodeIVar[V any](b []byte, codec Codec[V]) (*IVar[V], error) {
 	for r.next() {
 		switch r.num {
 		case 2:
-			x.state, x.value = ivarAssigned, readPreserved(&r, codec)
+			x.state, x.value = ivarAssigned, readWithRaw(&r, codec)
 		case 3:
 			if x.state == ivarAssigned {
 				r.fail("a conflict with a value")

@@ -105,13 +105,13 @@ func (r *MVRegister[V]) Len() int {
 // do not use it after the register has changed.
 func (r *MVRegister[V]) Context() *Context { return r.inner().Context() }
 
-// Set writes v under a fresh dot of m, and returns the delta. v replaces all values that are here. Set panics with *DotReused if
-// m mints a dot that the register has seen.
+// Set writes v under a fresh dot of m, and returns the delta. v replaces all values that this replica holds. Set panics with
+// *DotReused if m mints a dot that the register has seen.
 func (r *MVRegister[V]) Set(m *Minter, v V) *MVRegister[V] {
 	return r.wrap(r.set.joinMinted(&r.Prepare(MVRegisterOp[V]{Value: v}).Effect(m).set))
 }
 
-// Clear removes all values that are here, and returns the delta, or nil if there were none. A value that another
+// Clear removes all values that this replica holds, and returns the delta, or nil if there were none. A value that another
 // replica writes at the same time stays.
 func (r *MVRegister[V]) Clear() *MVRegister[V] { return r.wrap(r.set.Clear()) }
 

@@ -11,7 +11,7 @@ import (
 type mapEntry[V any] struct {
 	stamp stamp
 	live  bool // false: a tombstone
-	value preserved[V]
+	value withRaw[V]
 	// history has the field updates of a map from NewMergingMap. It is nil in any other map.
 	history *recordHistory
 }
@@ -121,7 +121,7 @@ func (m *RegisterMap[K, V]) IsEmpty() bool { return m.Size() == 0 }
 // unspecified order. Do not change the map during the iteration. O(n log n).
 func (m *RegisterMap[K, V]) All() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
-		yieldKey := func(k preserved[K]) bool {
+		yieldKey := func(k withRaw[K]) bool {
 			v, ok := m.Get(k.v)
 			return !ok || !m.entries.isFirstVariant(k) || yield(k.v, v)
 		}
@@ -160,7 +160,7 @@ func (m *RegisterMap[K, V]) emptyLike() *RegisterMap[K, V] {
 }
 
 // singleton returns a map with m's codecs and one entry.
-func (m *RegisterMap[K, V]) singleton(k preserved[K], e mapEntry[V]) *RegisterMap[K, V] {
+func (m *RegisterMap[K, V]) singleton(k withRaw[K], e mapEntry[V]) *RegisterMap[K, V] {
 	one := m.emptyLike()
 	one.put(k, e)
 	return one
@@ -175,7 +175,7 @@ func (m *RegisterMap[K, V]) newEntry(s stamp, prepared int64, v V) mapEntry[V] {
 	return e
 }
 
-func (m *RegisterMap[K, V]) put(k preserved[K], e mapEntry[V]) {
+func (m *RegisterMap[K, V]) put(k withRaw[K], e mapEntry[V]) {
 	if k.raw == nil {
 		old := m.entries.canonical[k.v]
 		m.numVisible += boolInt(e.isVisible()) - boolInt(old.isVisible())
@@ -215,7 +215,7 @@ func (m *RegisterMap[K, V]) Remove(ts int64, actor Actor, k K) *RegisterMap[K, V
 }
 
 // write joins e into the entry of k, adds the new part to delta, which may be nil, and returns delta.
-func (m *RegisterMap[K, V]) write(delta *RegisterMap[K, V], k preserved[K], e mapEntry[V]) *RegisterMap[K, V] {
+func (m *RegisterMap[K, V]) write(delta *RegisterMap[K, V], k withRaw[K], e mapEntry[V]) *RegisterMap[K, V] {
 	mustEqualItself(k.v)
 	joined := e
 	if old, ok := m.entries.get(k); ok {
@@ -412,7 +412,7 @@ func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Code
 				e.stamp.actor = Actor(in.uint())
 			case 4:
 				e.live = true
-				e.value = readPreserved(&in, values)
+				e.value = readWithRaw(&in, values)
 			}
 		}
 

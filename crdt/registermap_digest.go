@@ -22,7 +22,7 @@ type entryID struct {
 	hasUpdates bool
 }
 
-func (m *RegisterMap[K, V]) id(k preserved[K], e *mapEntry[V], buf []byte) (entryID, []byte) {
+func (m *RegisterMap[K, V]) id(k withRaw[K], e *mapEntry[V], buf []byte) (entryID, []byte) {
 	buf = k.append(buf[:0], m.keys)
 	id := entryID{entryHash{key: xxh3.Hash(buf)}, e.stamp, e.history.hasUpdates()}
 	buf = e.append(buf[:0], m.merging, m.values)
@@ -31,7 +31,7 @@ func (m *RegisterMap[K, V]) id(k preserved[K], e *mapEntry[V], buf []byte) (entr
 }
 
 // ids calls f with every entry. It encodes all keys and values.
-func (m *RegisterMap[K, V]) ids(f func(preserved[K], entryID)) {
+func (m *RegisterMap[K, V]) ids(f func(withRaw[K], entryID)) {
 	if m.IsEmpty() {
 		return
 	}
@@ -47,7 +47,7 @@ func (m *RegisterMap[K, V]) ids(f func(preserved[K], entryID)) {
 }
 
 func (m *RegisterMap[K, V]) hashes() entryHashes {
-	return func(f func(entryHash)) { m.ids(func(_ preserved[K], id entryID) { f(id.entryHash) }) }
+	return func(f func(entryHash)) { m.ids(func(_ withRaw[K], id entryID) { f(id.entryHash) }) }
 }
 
 // Hash implements Lattice. It encodes all entries: O(n).
@@ -65,7 +65,7 @@ func (m *RegisterMap[K, V]) digest(fine bool) []byte {
 	}
 
 	ids := make([]entryID, 0, m.Size())
-	m.ids(func(_ preserved[K], id entryID) { ids = append(ids, id) })
+	m.ids(func(_ withRaw[K], id entryID) { ids = append(ids, id) })
 	order.By(ids, func(a, b entryID) int { return cmp.Compare(a.key, b.key) })
 
 	for _, id := range ids {
@@ -85,7 +85,7 @@ func appendFixed64(b []byte, num protowire.Number, v uint64) []byte {
 }
 
 // Since implements Lattice. If the digest lists entries, the returned delta is minimal, with two exceptions. If two different
-// values have the same stamp, the value here is sent, even if the other one is larger. An entry with updates is also sent if it
+// values have the same stamp, the local value is sent, even if the other one is larger. An entry with updates is also sent if it
 // differs. If the digest has buckets, the answer is all entries of the buckets that differ. See also [FineDigest].
 func (m *RegisterMap[K, V]) Since(digest []byte) (*RegisterMap[K, V], error) {
 	d, err := decodeMapDigest(digest)
@@ -100,7 +100,7 @@ func (m *RegisterMap[K, V]) Since(digest []byte) (*RegisterMap[K, V], error) {
 	}
 
 	var delta *RegisterMap[K, V]
-	m.ids(func(k preserved[K], id entryID) {
+	m.ids(func(k withRaw[K], id entryID) {
 		if remoteHas(id) {
 			return
 		}

@@ -8,7 +8,7 @@ import (
 
 // This file has the state that texts and lists share, and its join. Each character or element has an id, and is attached to a
 // tree as the left or right child of another id. Traversing the tree gives the order; see positionIndex. A deleted id loses its
-// element but keeps its place in the tree, because other ids may be attached to it.
+// element but keeps its placement in the tree, because other ids may be attached to it.
 //
 // A join has two steps. compareDelta finds the new parts of the delta. apply adds them, and updates the position index and the
 // hash tree, if earlier reads have built them. sequence_edit.go creates the deltas.
@@ -16,16 +16,16 @@ import (
 // sequence is the state of a Text, a List or a MovableList: a Fugue tree (Weidner and Kleppmann, "The Art of the Fugue", 2023).
 // It stores two facts about each id, which are joined independently and may arrive in any order:
 //
-//	its place     unknown < any one anchor < the root
-//	its content   unknown < the elements, in their order < deleted
+//	its placement   unknown < any one anchor < the root
+//	its content     unknown < the elements, in their order < deleted
 //
 // An honest writer gives an id one anchor and one element. These orders make replicas agree if a writer does not. An id with two
 // anchors is attached to the root. So a join can only shorten a path to the root, and hides nothing that any replica has shown.
 type sequence[E element[E]] struct {
-	places  spans[anchor]   // maximal runs; the anchor is that of the first id, and each later id is the right child of the one before (see chained)
-	live    spans[[]E]      // the elements, in slices (chunks) whose boundaries are arbitrary
-	dead    spans[struct{}] // the deleted ids, as maximal runs
-	numLive int             // how many ids are live
+	placements spans[anchor]   // maximal runs, with the first id's anchor; each later id is the right child of the one before (see chained)
+	live       spans[[]E]      // the elements, in slices (chunks) whose boundaries are arbitrary
+	dead       spans[struct{}] // the deleted ids, as maximal runs
+	numLive    int             // how many ids are live
 
 	signature Signature                     // identifies the writer of a draft, a delta that no replica has accepted yet
 	index     atomic.Pointer[positionIndex] // nil until positions are first read
@@ -42,7 +42,7 @@ type element[E any] interface {
 	appendHashed(b []byte) []byte
 	// movedElement returns the id of the MovableList element that has moved to this id, or zero.
 	movedElement() Dot
-	// updateVisibility notifies the index that the ids r have received their place or their elements, or are about to lose their
+	// updateVisibility notifies the index that the ids r have received their placement or their elements, or are about to lose their
 	// elements.
 	updateVisibility(o *positionIndex, live *spans[[]E], r Run, elements []E, visible bool)
 	// resolveMoves is called after all calls of updateVisibility for one delta. It chooses where moved elements are visible.
@@ -63,7 +63,7 @@ func (r Run) validIDs() bool {
 	return r.Actor != 0 && r.From != 0 && r.From <= r.To && r.To <= maxCounter
 }
 
-// anchor is the place of an id in the tree. The zero Dot is the root, which has only right children.
+// anchor is the placement of an id in the tree: its parent and its side. The zero Dot is the root, which has only right children.
 type anchor struct {
 	parent Dot
 	left   bool
@@ -72,10 +72,10 @@ type anchor struct {
 // chained returns the anchor of an id that was typed directly after the id before it.
 func chained(d Dot) anchor { return anchor{parent: Dot{d.Actor, d.Counter - 1}} }
 
-// anchorAt returns the anchor of the id d in a run of places.
-func anchorAt(places *span[anchor], d Dot) anchor {
-	if d.Counter == places.From {
-		return places.v
+// anchorAt returns the anchor of the id d in a run of placements.
+func anchorAt(placements *span[anchor], d Dot) anchor {
+	if d.Counter == placements.From {
+		return placements.v
 	}
 	return chained(d)
 }
@@ -94,35 +94,35 @@ func elementAt[E any](live *spans[[]E], d Dot) (e E, ok bool) {
 	return e, false
 }
 
-// place gives the anchor a to the first id of r, and chains the others. None of them may have a place yet. It merges r with the
-// runs before and after it where the ids are chained, so that runs stay maximal.
-func (s *sequence[E]) place(r Run, a anchor) {
+// addPlacement gives the anchor a to the first id of r, and chains the others. None of them may have a placement yet. It merges r
+// with the runs before and after it where the ids are chained, so that runs stay maximal.
+func (s *sequence[E]) addPlacement(r Run, a anchor) {
 	after := Dot{r.Actor, r.To + 1}
-	if next := s.places.at(after); next != nil && next.v == chained(after) {
+	if next := s.placements.at(after); next != nil && next.v == chained(after) {
 		r.To = next.To
-		s.places.remove(after)
+		s.placements.remove(after)
 	}
 
 	if a == chained(r.head()) {
-		if before := s.places.at(a.parent); before != nil {
+		if before := s.placements.at(a.parent); before != nil {
 			before.To = r.To
 			return
 		}
 	}
 
-	s.places.insert(r, a)
+	s.placements.insert(r, a)
 }
 
-// removePlaces removes the places of the ids r.
-func (s *sequence[E]) removePlaces(r Run) {
-	s.places.inside(r, func(part Run, in *span[anchor]) {
+// removePlacements removes the placements of the ids r.
+func (s *sequence[E]) removePlacements(r Run) {
+	s.placements.inside(r, func(part Run, in *span[anchor]) {
 		old := *in
-		s.places.remove(part.head())
+		s.placements.remove(part.head())
 		if old.From < part.From {
-			s.places.insert(Run{r.Actor, old.From, part.From - 1}, old.v)
+			s.placements.insert(Run{r.Actor, old.From, part.From - 1}, old.v)
 		}
 		if rest := (Run{r.Actor, part.To + 1, old.To}); rest.From <= rest.To {
-			s.places.insert(rest, chained(rest.head()))
+			s.placements.insert(rest, chained(rest.head()))
 		}
 	})
 }
@@ -208,17 +208,17 @@ func (c *comparison[E]) conflict(stateLoses bool) bool {
 	return stateLoses
 }
 
-// compareDelta returns the parts of a delta that s lacks: places, deletions, and elements that are not deleted here. If the two
+// compareDelta returns the parts of a delta that s lacks: placements, deletions, and elements that s has not deleted. If the two
 // disagree about an id, the orders given at type sequence decide: the id moves to the root, or takes the greater element.
 func (s *sequence[E]) compareDelta(delta *sequence[E]) comparison[E] {
 	result := comparison[E]{sequence: &sequence[E]{}}
-	for deltaSpan := range delta.places.all {
-		s.places.walk(deltaSpan.Run, func(part Run, localSpan *span[anchor]) {
+	for deltaSpan := range delta.placements.all {
+		s.placements.walk(deltaSpan.Run, func(part Run, localSpan *span[anchor]) {
 			d := part.head() // the ids after it are chained on both sides
 			if a := anchorAt(deltaSpan, d); localSpan == nil {
-				result.place(part, a)
+				result.addPlacement(part, a)
 			} else if existing := anchorAt(localSpan, d); a != existing && result.conflict(existing != anchor{}) { // two anchors join to the root
-				result.place(d.run(), anchor{})
+				result.addPlacement(d.run(), anchor{})
 			}
 		})
 	}
@@ -279,8 +279,8 @@ func (s *sequence[E]) overwrite(novelty *sequence[E]) {
 	s.index.Store(nil)
 	s.hashes.Store(nil)
 
-	for p := range novelty.places.all {
-		s.removePlaces(p.Run)
+	for p := range novelty.placements.all {
+		s.removePlacements(p.Run)
 	}
 
 	for chunk := range novelty.live.all {
@@ -317,12 +317,12 @@ func (s *sequence[E]) apply(novelty *sequence[E]) {
 		}
 	}
 
-	for p := range novelty.places.all {
-		s.place(p.Run, p.v)
+	for p := range novelty.placements.all {
+		s.addPlacement(p.Run, p.v)
 	}
 
 	if o != nil {
-		s.attach(o, &novelty.places)
+		s.attach(o, &novelty.placements)
 	}
 }
 
@@ -333,9 +333,9 @@ func (s *sequence[E]) updateVisibility(o *positionIndex, r Run, visible bool) {
 	})
 }
 
-// attach adds places of s that the index lacks to the index, and shows the live ids that become reachable.
-func (s *sequence[E]) attach(o *positionIndex, places *spans[anchor]) {
-	for p := range places.all {
+// attach adds placements of s that the index lacks to the index, and shows the live ids that become reachable.
+func (s *sequence[E]) attach(o *positionIndex, placements *spans[anchor]) {
+	for p := range placements.all {
 		o.attach(*p, func(r Run) { s.updateVisibility(o, r, true) })
 	}
 	var zeroElement E
@@ -360,7 +360,7 @@ func (s *sequence[E]) positionIndex() *positionIndex {
 	return s.index.Load()
 }
 
-func (s *sequence[E]) isEmpty() bool { return s == nil || s.places.n+s.live.n+s.dead.n == 0 }
+func (s *sequence[E]) isEmpty() bool { return s == nil || s.placements.n+s.live.n+s.dead.n == 0 }
 
 func (s *sequence[E]) orNil() *sequence[E] {
 	if s.isEmpty() {
@@ -369,7 +369,7 @@ func (s *sequence[E]) orNil() *sequence[E] {
 	return s
 }
 
-func (s *sequence[E]) size() int { return max(s.numLive, s.places.n) }
+func (s *sequence[E]) size() int { return max(s.numLive, s.placements.n) }
 
 func (s *sequence[E]) lessOrEqual(o *sequence[E]) bool { return o.compareDelta(s).isEmpty() }
 
@@ -379,7 +379,7 @@ func (s *sequence[E]) equal(o *sequence[E]) bool {
 
 func (s *sequence[E]) clone() *sequence[E] {
 	out := &sequence[E]{
-		places: s.places.clone(), live: s.live.clone(), dead: s.dead.clone(),
+		placements: s.placements.clone(), live: s.live.clone(), dead: s.dead.clone(),
 		numLive: s.numLive, signature: s.signature,
 	}
 

@@ -18,13 +18,13 @@ func TestStrangersInsertNothingThatCannotBeDeleted(t *testing.T) {
 	signature := Signature{Seed: 1}
 	one := Dot{signature.Name(), 1}
 	two := Dot{signature.Name(), 2}
-	for name, places := range map[string][]Placement{
+	for name, placements := range map[string][]Placement{
 		"an element without a place": {{Run: two.run()}},
 		"its own parent":             {{runOf(one, 2), one, false}},
 		"a cycle":                    {{one.run(), two, true}, {two.run(), one, true}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			shape := Shape[string]{Places: places, Contents: []Content[string]{{ID: one, Value: "x"}, {ID: two, Moved: one}}}
+			shape := Shape[string]{Places: placements, Contents: []Content[string]{{ID: one, Value: "x"}, {ID: two, Moved: one}}}
 			a := admissionOf(sure(MovableListOf(shape, stringCodec())).Signed(signature), nil, Admission{})
 			require.NotNil(t, a.Refused)
 			require.Equal(t, Hopeless, a.Refused.Fault)

@@ -11,8 +11,8 @@ import (
 )
 
 func placedText(id, parent Dot, value string) *Text {
-	places := []Placement{{Run: runOf(id, len(value)), Parent: parent}}
-	return sure(TextOf(Shape[string]{Places: places, Contents: []Content[string]{{ID: id, Value: value}}}))
+	placements := []Placement{{Run: runOf(id, len(value)), Parent: parent}}
+	return sure(TextOf(Shape[string]{Places: placements, Contents: []Content[string]{{ID: id, Value: value}}}))
 }
 
 func repairTexts(a, b *Text) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// This file brings replicas of a sequence up to date after lost deltas. A digest has three sets of ids: those with a place in the
+// This file brings replicas of a sequence up to date after lost deltas. A digest has three sets of ids: those with a placement in the
 // tree (see sequence.go), those whose content is known (live or deleted), and the deleted ones. since answers with the differences
 // of these sets. divide and parts cut a state into smaller deltas, for Pieces and Parts.
 
@@ -13,7 +13,7 @@ import (
 func (s *sequence[E]) digest() []byte {
 	dead, known := s.dead.ids(), s.live.ids()
 	known.Join(dead)
-	b := appendIDs(appendIDs(appendIDs(appendVersion(nil), 2, s.places.ids()), 3, known), 4, dead)
+	b := appendIDs(appendIDs(appendIDs(appendVersion(nil), 2, s.placements.ids()), 3, known), 4, dead)
 	return appendFixed64(b, 5, s.hash())
 }
 
@@ -45,8 +45,8 @@ func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
 	}
 
 	out := &sequence[E]{}
-	for _, missing := range s.places.ids().minus(&placed).runs {
-		s.places.inside(missing, func(part Run, in *span[anchor]) { out.place(part, anchorAt(in, part.head())) })
+	for _, missing := range s.placements.ids().minus(&placed).runs {
+		s.placements.inside(missing, func(part Run, in *span[anchor]) { out.addPlacement(part, anchorAt(in, part.head())) })
 	}
 
 	for _, missing := range s.dead.ids().minus(&dead).runs {
@@ -66,7 +66,7 @@ func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
 	return out.orNil(), nil
 }
 
-// divide implements divisible: first places, then elements, then deletions. A run without elements counts like one element.
+// divide implements divisible: first placements, then elements, then deletions. A run without elements counts like one element.
 func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 	return func(yield func(*sequence[E]) bool) {
 		partial := &sequence[E]{}
@@ -82,8 +82,8 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 			return ok
 		}
 
-		for p := range s.places.all {
-			partial.place(p.Run, p.v)
+		for p := range s.placements.all {
+			partial.addPlacement(p.Run, p.v)
 			if !consume(1) {
 				return
 			}
@@ -117,11 +117,11 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 // or element.
 const maxParts, partsPerRun = 4096, 64
 
-// parts returns the irreducible parts: one for each place, element and deletion. If there would be too many, it returns deltas
+// parts returns the irreducible parts: one for each placement, element and deletion. If there would be too many, it returns deltas
 // with deltaSize elements or runs each.
 func (s *sequence[E]) parts(deltaSize int) iter.Seq[*sequence[E]] {
-	limit := min(maxParts, partsPerRun*uint64(s.places.n+s.dead.n+s.numLive))
-	if addSaturated(addSaturated(s.places.ids().count(), s.dead.ids().count()), uint64(s.numLive)) > limit {
+	limit := min(maxParts, partsPerRun*uint64(s.placements.n+s.dead.n+s.numLive))
+	if addSaturated(addSaturated(s.placements.ids().count(), s.dead.ids().count()), uint64(s.numLive)) > limit {
 		return s.divide(func() int { return deltaSize })
 	}
 
@@ -133,8 +133,8 @@ func (s *sequence[E]) parts(deltaSize int) iter.Seq[*sequence[E]] {
 		}
 	}
 
-	for p := range s.places.all {
-		addParts(p.Run, func(part *sequence[E], d Dot) { part.place(d.run(), anchorAt(p, d)) })
+	for p := range s.placements.all {
+		addParts(p.Run, func(part *sequence[E], d Dot) { part.addPlacement(d.run(), anchorAt(p, d)) })
 	}
 
 	for chunk := range s.live.all {

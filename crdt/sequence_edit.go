@@ -41,13 +41,13 @@ type insertion[E any] struct {
 
 func (s *sequence[E]) edit() editBuilder[E] {
 	d := &struct { // a single allocation holds all spans of a keystroke
-		delta  sequence[E]
-		live   [1]span[[]E]
-		places [1]span[anchor]
-		dead   [1]span[struct{}]
+		delta      sequence[E]
+		live       [1]span[[]E]
+		placements [1]span[anchor]
+		dead       [1]span[struct{}]
 	}{}
 
-	d.delta.places.first, d.delta.live.first, d.delta.dead.first = d.places[:0], d.live[:0], d.dead[:0]
+	d.delta.placements.first, d.delta.live.first, d.delta.dead.first = d.placements[:0], d.live[:0], d.dead[:0]
 	return editBuilder[E]{state: s, delta: &d.delta}
 }
 
@@ -96,11 +96,11 @@ func (e *editBuilder[E]) insert(cursor Cursor, elements []E) {
 	e.count += len(elements)
 }
 
-// checkKnown checks that the state has the places of r, that is, its positions in the tree (see sequence.go).
+// checkKnown checks that the state has the placements of r, that is, its positions in the tree (see sequence.go).
 func (e *editBuilder[E]) checkKnown(r Run) bool {
 	if !r.validIDs() {
 		e.fail(badEdit("%v is no run of ids: pass ids that the value has returned", r))
-	} else if !e.state.places.covers(r) {
+	} else if !e.state.placements.covers(r) {
 		e.fail(unknownID(r.head()))
 	}
 
@@ -128,12 +128,12 @@ func (e *editBuilder[E]) finish(m *Minter) (*sequence[E], error) {
 
 	if r, s := runOf(d, e.count), e.state; !r.validIDs() {
 		return nil, badEdit("writer %d has no ids left below 2^53: continue under a new name", d.Actor)
-	} else if s.places.firstOverlap(r) != nil || s.live.firstOverlap(r) != nil || s.dead.firstOverlap(r) != nil {
+	} else if s.placements.firstOverlap(r) != nil || s.live.firstOverlap(r) != nil || s.dead.firstOverlap(r) != nil {
 		return nil, &DotReused{d}
 	}
 
 	for current, remaining := e.first, e.rest; ; current, remaining = remaining[0], remaining[1:] {
-		e.delta.place(runOf(d, len(current.elements)), current.anchor)
+		e.delta.addPlacement(runOf(d, len(current.elements)), current.anchor)
 		if len(current.elements) <= chunkLength {
 			e.delta.adoptChunk(d, current.elements)
 		} else {
@@ -150,7 +150,7 @@ func (e *editBuilder[E]) finish(m *Minter) (*sequence[E], error) {
 // footprint returns the ids that a delta inserts (Made), and those that it attaches to, moves or deletes (Needs).
 func (s *sequence[E]) footprint() Footprint {
 	var referenced []Dot
-	for p := range s.places.all {
+	for p := range s.placements.all {
 		referenced = append(referenced, p.v.parent)
 	}
 
@@ -162,7 +162,7 @@ func (s *sequence[E]) footprint() Footprint {
 		}
 	}
 
-	f := Footprint{Signature: s.signature, Made: *s.places.ids(), Needs: contextOf(referenced)}
+	f := Footprint{Signature: s.signature, Made: *s.placements.ids(), Needs: contextOf(referenced)}
 	f.Made.Join(s.live.ids())
 	f.Needs.Join(s.dead.ids())
 
@@ -181,7 +181,7 @@ func (s *sequence[E]) effect(m *Minter) (*sequence[E], error) {
 }
 
 // admit checks the draft s against a state; see Admission. It also refuses an untrusted insertion that would never become
-// visible: one without a place, in a cycle, or as a descendant of an id that is not reachable in the state.
+// visible: one without a placement, in a cycle, or as a descendant of an id that is not reachable in the state.
 func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 	if a.Stamps != nil { // a sequence has no timestamps, and no provisional dots
 		return
@@ -199,7 +199,7 @@ func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 	f := s.footprint()
 	for _, ids := range [...][]Run{f.Made.runs, f.Needs.runs} {
 		for _, r := range ids { // one run can cover many runs of the state
-			state.places.inside(r, func(Run, *span[anchor]) { a.Work++ })
+			state.placements.inside(r, func(Run, *span[anchor]) { a.Work++ })
 		}
 	}
 
@@ -212,26 +212,26 @@ func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 	}
 
 	// This checks the signature, and that the state or earlier writes have all ids that the draft needs.
-	a.checkSequence(f, state.places.covers, novelty.differs)
-	for p := range novelty.places.all {
-		// The parent is known, but not reachable. The writer may have seen it with a different anchor, which never arrives here.
-		if a.Stranger && a.Refused == nil && state.places.at(p.v.parent) != nil && state.positionIndex().leaf(p.v.parent) == nil {
+	a.checkSequence(f, state.placements.covers, novelty.differs)
+	for p := range novelty.placements.all {
+		// The parent is known, but not reachable. The writer may have seen it with a different anchor, which never reaches this replica.
+		if a.Stranger && a.Refused == nil && state.placements.at(p.v.parent) != nil && state.positionIndex().leaf(p.v.parent) == nil {
 			a.refuseOrphan() // refuses the write as if the parent had not arrived
 		}
 	}
 }
 
-// hasUnanchored reports whether a draft has an element without a place, or may have a cycle. Other writers could not delete such
+// hasUnanchored reports whether a draft has an element without a placement, or may have a cycle. Other writers could not delete such
 // elements. An honest writer gives a parent a lower counter than its children. So a run that is attached to a later id of the
 // same writer and draft counts as a cycle.
 func (s *sequence[E]) hasUnanchored(state *sequence[E]) (found bool) {
-	for p := range s.places.all {
+	for p := range s.placements.all {
 		parent := p.v.parent
-		found = found || parent.Actor == p.Actor && parent.Counter >= p.From && s.places.at(parent) != nil
+		found = found || parent.Actor == p.Actor && parent.Counter >= p.From && s.placements.at(parent) != nil
 	}
 
 	for chunk := range s.live.all {
-		s.places.outside(chunk.Run, func(r Run) { found = found || !state.places.covers(r) })
+		s.placements.outside(chunk.Run, func(r Run) { found = found || !state.placements.covers(r) })
 	}
 
 	return found

@@ -2,7 +2,7 @@ package crdt
 
 import "sort"
 
-// forest is a snapshot of the places of a sequence (the parent and side of each run of ids; see sequence.go), sorted by parent, so
+// forest is a snapshot of the placements of a sequence (the parent and side of each run of ids; see sequence.go), sorted by parent, so
 // that walk can list all ids in reading order in one pass. newPositionIndex uses it to build the index, and sequence.inserted uses
 // it to order a delta, which may consist of several trees. It has indexes instead of pointers, which are costly for the garbage
 // collector in WebAssembly.
@@ -13,9 +13,9 @@ type forest struct {
 }
 
 // forestOf sorts the runs by parent in two stable passes: by the parent's counter and the side, then by the parent's actor.
-func forestOf(places *spans[anchor]) *forest {
-	runs := append(make([]span[anchor], 0, places.n), places.first...)
-	for _, page := range places.rest {
+func forestOf(placements *spans[anchor]) *forest {
+	runs := append(make([]span[anchor], 0, placements.n), placements.first...)
+	for _, page := range placements.rest {
 		runs = append(runs, page...)
 	}
 
@@ -132,7 +132,7 @@ type segment struct {
 	children  int // the index in byParent of its first child that walk has not visited
 }
 
-// walk yields top and all its descendants, in reading order. top must have no place in the forest, so the walk encounters no
+// walk yields top and all its descendants, in reading order. top must have no placement in the forest, so the walk encounters no
 // cycle.
 //
 // It keeps a stack of segments. A segment without further children is yielded whole. Otherwise it is cut at the first anchor
@@ -185,13 +185,13 @@ func (f *forest) walk(top Dot, yield func(segment)) {
 }
 
 // inserted returns the live ids of a delta in reading order. The delta does not determine the order of subtrees that are attached
-// to different ids outside it, so these are sorted by their ids. Ids in a cycle or without a place come last.
+// to different ids outside it, so these are sorted by their ids. Ids in a cycle or without a placement come last.
 func (s *sequence[E]) inserted() (runs []Run) {
 	var seen spans[struct{}]
 	add := func(r Run) { runs = append(runs, r) }
-	f := forestOf(&s.places)
-	for p := range s.places.all {
-		if top := p.v.parent; s.places.at(top) == nil && seen.at(top) == nil {
+	f := forestOf(&s.placements)
+	for p := range s.placements.all {
+		if top := p.v.parent; s.placements.at(top) == nil && seen.at(top) == nil {
 			f.walk(top, func(b segment) {
 				seen.insert(b.Run, struct{}{})
 				s.live.inside(b.Run, func(r Run, _ *span[[]E]) { add(r) })

@@ -7,7 +7,7 @@ import (
 )
 
 // This file computes the Hash of a sequence so that, after an edit, only the changed part is read again. A writer's ids are
-// divided into blocks of consecutive counters. A block's SHA-256 covers its places (the parent of each id; see sequence.go),
+// divided into blocks of consecutive counters. A block's SHA-256 covers its placements (the parent of each id; see sequence.go),
 // deletions and elements (appendBlock). Blocks are spread over 128 buckets by a hash of their first id, and the root is the hash of
 // the buckets' hashes.
 //
@@ -57,7 +57,7 @@ func (h *hashTree) touchAll(r Run) {
 
 // markStale marks the blocks that change when s joins a novelty, a delta that is entirely new to s.
 func (s *sequence[E]) markStale(h *hashTree, novelty *sequence[E]) {
-	for p := range novelty.places.all {
+	for p := range novelty.placements.all {
 		h.touchEnds(p.Run)
 	}
 
@@ -143,7 +143,7 @@ func (d Dot) appendFixed(b []byte) []byte {
 }
 
 // appendBlock appends the records that describe a block. Each begins with a letter and an offset in the block. P is the
-// start of a run of places, with its anchor, and p is the first id after the run. D and d are the same for deleted ids. E is
+// start of a run of placements, with its anchor, and p is the first id after the run. D and d are the same for deleted ids. E is
 // an element. A run that only passes through the block has no record, because it may pass through billions of blocks.
 func (s *sequence[E]) appendBlock(b []byte, block Run) []byte {
 	record := func(letter byte, counter uint64) bool {
@@ -155,7 +155,7 @@ func (s *sequence[E]) appendBlock(b []byte, block Run) []byte {
 	}
 
 	wider := Run{block.Actor, max(block.From, 1) - 1, block.To} // also finds a run that ends just before the block
-	s.places.inside(wider, func(_ Run, p *span[anchor]) {
+	s.placements.inside(wider, func(_ Run, p *span[anchor]) {
 		if record('P', p.From) {
 			b = append(p.v.parent.appendFixed(b), byte(boolInt(p.v.left)))
 		}

@@ -40,7 +40,7 @@ type History[L Sequence[L]] struct {
 	// Limit is how many steps can be undone. 0 means 1,000.
 	Limit int
 
-	// A step is a sequence without places (positions in the tree; see sequence.go): its dead ids are to be deleted, and its live
+	// A step is a sequence without placements (positions in the tree; see sequence.go): its dead ids are to be deleted, and its live
 	// elements are to be restored. So the join of two steps undoes both.
 	undo, redo []L
 	canMerge   bool // the last call was Record, so the next Record may merge
@@ -131,14 +131,14 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 	}
 
 	// Ids that were typed consecutively (see chained), with nothing between them, are restored as one run, directly before their
-	// old places. The runs must not depend on how this replica's positionIndex happens to be split into leaves.
+	// old ids. The runs must not depend on how this replica's positionIndex happens to be split into leaves.
 	var last *indexNode
 	for d, element := range step.contents {
 		switch leaf := o.leaf(d); {
 		case leaf == nil || s.dead.at(d) == nil || !e.mayMoveBack(element.movedElement(), step):
 			// Not restored: the id is not reachable, is not deleted, or is a move that must not be restored.
 		case last != nil && last.Actor == d.Actor && renamed.last().To+1 == d.Counter &&
-			(leaf == last || o.next(last, forwards, anyNode) == leaf && anchorAt(s.places.at(d), d) == chained(d)):
+			(leaf == last || o.next(last, forwards, anyNode) == leaf && anchorAt(s.placements.at(d), d) == chained(d)):
 			renamed.last().To++ // d follows the id before it directly, in the same leaf or the next
 			last = leaf
 		default:
@@ -158,7 +158,7 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 		return delta, spans[Dot]{}, err
 	}
 
-	next := delta.places.first[0].head() // finish has numbered the insertions consecutively, in this order
+	next := delta.placements.first[0].head() // finish has numbered the insertions consecutively, in this order
 	for old := range renamed.all {
 		old.v = next
 		next.Counter += old.length()

@@ -22,7 +22,7 @@ import "math/bits"
 // edges lead from the root to it. The subtree of an id ends before the next id whose right depth is not greater. It begins after
 // the last id before it whose left depth is not greater. A B-tree over the order finds both in O(log n).
 type positionIndex struct {
-	places     *spans[anchor] // the anchor (parent and side) of each run of ids in the sequence
+	placements *spans[anchor] // the anchor (parent and side) of each run of ids in the sequence
 	nodes      []indexNode    // the B-tree, by nodeID
 	childLists []childList    // the children of its inner nodes
 	root, end  nodeID         // end is an empty last leaf, at which every forward search stops
@@ -46,12 +46,12 @@ type siblings [2]spans[struct{}]
 // adds the inner nodes later. Leaves are split so that each live id is among the first leafBits ids of its leaf. So setVisible
 // need not split a leaf, and works before buildTree has run.
 func (s *sequence[E]) newPositionIndex() *positionIndex {
-	segments := 2*s.places.n + 1 // each run may split its parent's run, and the zero Dot has a leaf
+	segments := 2*s.placements.n + 1 // each run may split its parent's run, and the zero Dot has a leaf
 	leaves := segments + s.numLive/leafBits + 1
 	childLists := leaves/(initialFanOut-1) + 1
 	o := &positionIndex{
-		places:     &s.places,
-		initial:    forestOf(&s.places),
+		placements: &s.placements,
+		initial:    forestOf(&s.placements),
 		nodes:      make([]indexNode, 1, 1+leaves+childLists),
 		childLists: make([]childList, 0, childLists),
 	}
@@ -59,7 +59,7 @@ func (s *sequence[E]) newPositionIndex() *positionIndex {
 	// The walk yields segments (parts of runs) in reading order, but o.leaves must be filled in the order of ids. So byID records
 	// the leaves of each segment, at an index that ascends with the ids. rooted marks the runs that the walk has reached.
 	byID := make([]struct{ from, to nodeID }, segments)
-	rooted := make([]bool, s.places.n+1)
+	rooted := make([]bool, s.placements.n+1)
 	o.initial.walk(Dot{}, func(b segment) {
 		leafRange := &byID[b.runNumber+b.children] // runNumber is 1 + the index of the run, and children the index of the next child
 		leafRange.from = nodeID(len(o.nodes))
@@ -147,7 +147,7 @@ func (o *positionIndex) prevSibling(d Dot, a anchor) Dot {
 	}
 
 	next := Dot{a.parent.Actor, a.parent.Counter + 1}
-	if !a.left && next.Compare(d) < 0 && prevSibling.Compare(next) < 0 && o.leaf(next) != nil && anchorAt(o.places.at(next), next) == a {
+	if !a.left && next.Compare(d) < 0 && prevSibling.Compare(next) < 0 && o.leaf(next) != nil && anchorAt(o.placements.at(next), next) == a {
 		return next
 	}
 

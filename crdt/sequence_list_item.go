@@ -16,7 +16,7 @@ import (
 // positionIndex.setVisible. In between, o.pendingMoves lists the elements whose moveState has changed.
 
 // listItem is what an id of a list holds: either a value, as its writer encoded it, or the id of the element that has moved
-// here. The items that read returns have both the value and the element's id.
+// to this id. The items that read returns have both the value and the element's id.
 type listItem struct {
 	value       string
 	element     Dot

@@ -61,7 +61,7 @@ func DecodeMovableList[T any](b []byte, codec Codec[T]) (*MovableList[T], error)
 
 func decodeList[T any](b []byte, codec Codec[T], movable bool) (*List[T], error) {
 	s, err := decodeItems(b, movable, func(raw []byte) (bool, error) {
-		k, err := decodePreserved(Codec[T]{Decode: codec.Decode}, raw)
+		k, err := decodeWithRaw(Codec[T]{Decode: codec.Decode}, raw)
 		return k.raw.isUndecodable(), err
 	})
 	return NewList(codec).withItems(s), err

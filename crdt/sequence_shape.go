@@ -8,7 +8,8 @@ type Shape[V any] struct {
 	Deleted  []Run
 }
 
-// Placement gives ids their places. The first is a child of Parent, and each following id is the right child of the id before it.
+// Placement attaches ids to the tree that orders them. The first is a child of Parent, and each following id is the right child of
+// the id before it.
 type Placement struct {
 	Run
 	// Parent is zero for the root, which has no left children.
@@ -26,7 +27,7 @@ type Content[V any] struct {
 
 func shapeWith[V any, E element[E]](s *sequence[E], contents []Content[V]) Shape[V] {
 	shape := Shape[V]{Contents: contents, Deleted: s.dead.ids().runs}
-	for p := range s.places.all {
+	for p := range s.placements.all {
 		shape.Places = append(shape.Places, Placement{p.Run, p.v.parent, p.v.left})
 	}
 	return shape
@@ -106,10 +107,10 @@ func sequenceOf[V any, E element[E]](shape Shape[V], elementsOf func(Content[V])
 	s := &sequence[E]{}
 	for _, p := range shape.Places {
 		a := anchor{p.Parent, p.Left}
-		if !p.validIDs() || !a.valid() || s.places.firstOverlap(p.Run) != nil {
+		if !p.validIDs() || !a.valid() || s.placements.firstOverlap(p.Run) != nil {
 			return nil, badShape("place", p.head())
 		}
-		s.place(p.Run, a)
+		s.addPlacement(p.Run, a)
 	}
 
 	for _, c := range shape.Contents {

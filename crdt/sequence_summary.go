@@ -6,10 +6,10 @@ package crdt
 type Reach struct {
 	// Inserts reports whether the draft adds ids, and Cuts whether it deletes or moves any. They may be the same ids.
 	Inserts, Cuts bool
-	// Hollow reports whether the draft attaches an id to the tree that orders the elements (gives it a place), but neither gives it
+	// Hollow reports whether the draft attaches an id to the tree that orders the elements (see [Placement]), but neither gives it
 	// an element nor deletes it.
 	Hollow bool
-	// Lacks reports whether the state lacks content which the draft deletes or moves. Places may arrive before their contents.
+	// Lacks reports whether the state lacks content which the draft deletes or moves. Placements may arrive before their contents.
 	Lacks bool
 	// Hidden reports whether this build cannot decode an element which the draft inserts, deletes or moves.
 	Hidden bool
@@ -41,7 +41,7 @@ func (s *sequence[E]) summarize(draft *sequence[E], undecodable func(E) bool) (r
 	// checkUnknownContent is called with ids that the draft deletes or moves, and that are neither live nor dead in s. This is harmless
 	// only if the draft itself introduces them.
 	checkUnknownContent := func(ids Run) {
-		r.Lacks = r.Lacks || !draft.places.covers(ids) || s.places.firstOverlap(ids) != nil
+		r.Lacks = r.Lacks || !draft.placements.covers(ids) || s.placements.firstOverlap(ids) != nil
 	}
 	inspectRemoval := func(ids Run) {
 		r.Cuts = true
@@ -50,7 +50,7 @@ func (s *sequence[E]) summarize(draft *sequence[E], undecodable func(E) bool) (r
 	}
 
 	r.Inserts = draft.size() > 0
-	for p := range draft.places.all {
+	for p := range draft.placements.all {
 		draft.dead.outside(p.Run, func(part Run) { r.Hollow = r.Hollow || !draft.live.covers(part) })
 	}
 

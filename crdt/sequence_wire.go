@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// This file encodes and decodes the fields of message Sequence that texts and lists share: the signature, the places (the parent
+// This file encodes and decodes the fields of message Sequence that texts and lists share: the signature, the placements (the parent
 // and side of each id; see sequence.go) and the deleted ids. crdt.proto describes the bytes. The elements follow, in the order of
 // their ids; sequence_text.go and sequence_list_wire.go handle those. The live ids are usually not encoded, because they are the
 // ids that are placed and not deleted. The decoder refuses every form but the canonical one.
@@ -47,8 +47,8 @@ func (s *sequence[E]) appendHead(b []byte) []byte {
 		b = appendWords(b, signatureField, []uint64{s.signature.Owner, s.signature.Seed})
 	}
 
-	if s.places.n > 0 {
-		b = appendPlaces(b, &s.places, signer)
+	if s.placements.n > 0 {
+		b = appendPlacements(b, &s.placements, signer)
 	}
 	if s.dead.n > 0 {
 		b = appendIDs(b, deletedField, s.dead.ids())
@@ -64,23 +64,23 @@ func (s *sequence[E]) appendHead(b []byte) []byte {
 func (s *sequence[E]) liveIsImplied() bool {
 	covered := true
 	n := uint64(0)
-	for p := range s.places.all {
+	for p := range s.placements.all {
 		s.dead.outside(p.Run, func(r Run) { covered, n = covered && s.live.covers(r), n+r.length() })
 	}
 
 	return covered && n == uint64(s.numLive)
 }
 
-// appendPlaces appends the sorted list of writers, and then the runs. In the list, the signer is written as 0, since the
+// appendPlacements appends the sorted list of writers, and then the runs. In the list, the signer is written as 0, since the
 // signature determines its actor. The runs begin with the first writer, and a 0 advances to the next writer. A run consists of:
 //
 //   - its first counter, minus the last counter of the writer's previous run;
 //   - its length minus 1, shifted by flagBits, with the flags;
 //   - its parent. A parent with the same writer is encoded as the distance between the counters, and the root as 0. Any other
 //     parent is encoded as 1 + its writer's index in the list, followed by its counter.
-func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
+func appendPlacements(b []byte, placements *spans[anchor], signer Actor) []byte {
 	writers := make([]uint64, 0, 4)
-	for p := range places.all {
+	for p := range placements.all {
 		for _, a := range [...]Actor{p.v.parent.Actor, p.Actor} {
 			if a != 0 && (len(writers) == 0 || writers[len(writers)-1] != uint64(a)) {
 				writers = append(writers, uint64(a))
@@ -104,7 +104,7 @@ func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
 	return appendNested(b, placesField, func(b []byte) []byte {
 		writerIndex := 0
 		last := uint64(0)
-		for p := range places.all {
+		for p := range placements.all {
 			for ; Actor(writers[writerIndex]) != p.Actor; writerIndex++ {
 				b = append(b, 0)
 				last = 0
@@ -164,7 +164,7 @@ func (r *sequenceReader[E]) readHeadField() {
 			r.fail("it is no signature")
 		}
 	case writersField:
-		r.places(r.writers())
+		r.placements(r.writers())
 	case deletedField:
 		r.deleted = r.ids()
 		for _, run := range r.deleted.runs {
@@ -220,9 +220,9 @@ func (r *sequenceReader[E]) writers() []listedWriter {
 	return writers
 }
 
-// places reads the runs that appendPlaces writes. writerIndex is the index of the current writer, and last is the end of its
+// placements reads the runs that appendPlacements writes. writerIndex is the index of the current writer, and last is the end of its
 // previous run. A step of 0 advances to the next writer.
-func (r *sequenceReader[E]) places(writers []listedWriter) {
+func (r *sequenceReader[E]) placements(writers []listedWriter) {
 	in := r.packed(int32(placesField), "Sequence.places")
 	writer := func(i uint64) Actor {
 		if i >= uint64(len(writers)) {
@@ -259,8 +259,8 @@ func (r *sequenceReader[E]) places(writers []listedWriter) {
 		case step == 1 && a.parent.Counter == last && a == chained(run.head()):
 			in.fail("a run continues the one before it")
 		case in.err == nil:
-			countSpan(r.b, &r.s.places)
-			r.s.places.push(run, a)
+			countSpan(r.b, &r.s.placements)
+			r.s.placements.push(run, a)
 		}
 
 		last = run.To
@@ -294,7 +294,7 @@ func (r *sequenceReader[E]) undeleted(yield func(Run)) {
 		}
 	}
 
-	for p := range r.s.places.all {
+	for p := range r.s.placements.all {
 		if p.Actor != placed.Actor || p.From != placed.To+1 {
 			flush()
 			placed = p.Run

@@ -29,7 +29,7 @@ import (
 type Set[E comparable] struct {
 	ctx  Context
 	live liveStore[E]
-	// rawByDot has the preserved bytes of the elements that another build has encoded differently, by their live dots.
+	// rawByDot has the raw bytes of the elements that another build has encoded differently, by their live dots.
 	rawByDot map[Dot]*rawBytes
 	// encode is the Append function of the codec that decoded the set, or that decoded a delta which was joined into it.
 	// Otherwise it is nil.
@@ -115,7 +115,7 @@ func (s *Set[E]) All() iter.Seq[E] {
 // AllDots yields each live dot and its element, by replica id, then counter. Do not change the set during the iteration.
 func (s *Set[E]) AllDots() iter.Seq2[Dot, E] {
 	return func(yield func(Dot, E) bool) {
-		for d, k := range s.allPreserved {
+		for d, k := range s.allWithRaw {
 			if !k.raw.isUndecodable() && !yield(d, k.v) {
 				return
 			}
@@ -226,7 +226,7 @@ func (s *Set[E]) Clear() *Set[E] {
 	}
 
 	delta := &Set[E]{}
-	for d := range s.allPreserved {
+	for d := range s.allWithRaw {
 		delta.ctx.push(Run{d.Actor, d.Counter, d.Counter})
 	}
 
@@ -252,8 +252,8 @@ func (s *Set[E]) Equal(o *Set[E]) bool {
 		return false
 	}
 
-	for d, k := range s.allPreserved {
-		// The same dot must have the same element and the same preserved bytes. Two NaNs count as the same.
+	for d, k := range s.allWithRaw {
+		// The same dot must have the same element and the same raw bytes. Two NaNs count as the same.
 		if other, ok := o.live.get(d); !ok || other != k.v && (equalsItself(other) || equalsItself(k.v)) || !k.raw.equal(o.rawByDot[d]) {
 			return false
 		}

@@ -24,7 +24,7 @@ func (s *Set[E]) joinMinted(delta *Set[E]) *Set[E] {
 
 // mustBeFresh panics with *DotReused when a live dot of the delta is one that the set has seen.
 func (s *Set[E]) mustBeFresh(delta *Set[E]) {
-	for d := range delta.allPreserved {
+	for d := range delta.allWithRaw {
 		if s.ctx.Contains(d) {
 			panic(&DotReused{Dot: d})
 		}
@@ -34,7 +34,7 @@ func (s *Set[E]) mustBeFresh(delta *Set[E]) {
 // liveDots returns the live dots in order.
 func (s *Set[E]) liveDots() []Dot {
 	var dots []Dot
-	for d := range s.allPreserved {
+	for d := range s.allWithRaw {
 		dots = append(dots, d)
 	}
 	return dots
@@ -57,7 +57,7 @@ func (s *Set[E]) digestDots() []byte {
 }
 
 // sinceDots implements Since for a digest from digestDots. The returned delta is minimal: it has the dots that the other replica
-// has not seen, and the dots that are live at that replica but dead here.
+// has not seen, and the dots that are live at that replica but dead locally.
 func (s *Set[E]) sinceDots(digest []byte) (*Set[E], error) {
 	var ctx Context
 	var live []Dot

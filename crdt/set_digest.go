@@ -205,7 +205,7 @@ func (r *reader) blocks() []liveBlock {
 }
 
 // Since implements Lattice. The digest describes each block of dots by its runs or by a hash. For a block with runs, the answer
-// is minimal. For a block whose hash differs, the answer contains all dots that are dead here, even if the other replica knows
+// is minimal. For a block whose hash differs, the answer contains all dots that are dead locally, even if the other replica knows
 // that, or is ahead. These are at most 256 dots, and no elements. Elements are sent only if the other replica has not seen their
 // dots. Since costs O(blocks of both, and what is sent).
 //
@@ -222,7 +222,7 @@ func (s *Set[E]) Since(digest []byte) (*Set[E], error) {
 	return delta, err
 }
 
-// splitSince returns the dots that the other replica has not seen, and separately the dots that are dead here but may be live at
+// splitSince returns the dots that the other replica has not seen, and separately the dots that are dead locally but may be live at
 // that replica. Each result is nil if it is empty.
 func (s *Set[E]) splitSince(digest []byte) (unseen, dead *Set[E], err error) {
 	other, err := decodeSetDigest(digest)
@@ -238,7 +238,7 @@ func (s *Set[E]) splitSince(digest []byte) (unseen, dead *Set[E], err error) {
 	}
 
 	for _, blk := range other.blocks {
-		// Dots that are live at the remote replica and dead here can only be in blocks in which that replica has live dots.
+		// Dots that are live at the remote replica and dead locally can only be in blocks in which that replica has live dots.
 		seenByBoth := s.ctx.bitmap(blk.actor, blk.prefix)
 		remoteSeen := other.ctx.bitmap(blk.actor, blk.prefix)
 		seenByBoth.and(&remoteSeen)
@@ -259,8 +259,8 @@ func (s *Set[E]) splitSince(digest []byte) (unseen, dead *Set[E], err error) {
 	return orNil(unseen.inheritRaw(s)), orNil(dead), nil
 }
 
-// missedRemovals returns the dots of a block that are dead here, and may be live at the digest's sender. seenByBoth has the dots
-// that both replicas have seen, and localLive has the dots that are live here. If the digest lists runs, the returned delta is
+// missedRemovals returns the dots of a block that are dead locally, and may be live at the digest's sender. seenByBoth has the dots
+// that both replicas have seen, and localLive has the dots that are live locally. If the digest lists runs, the returned delta is
 // minimal. If it has a hash, the answer is either empty or all dead dots.
 func (blk *liveBlock) missedRemovals(seenByBoth, localLive bitmap) bitmap {
 	localLive.and(&seenByBoth)

@@ -10,7 +10,7 @@ import (
 // This file joins a delta into a Set. Dots that the set has not seen enter its context, and those that are live in the delta are
 // added with their elements. Dots that are live in the set, and that the delta has seen but does not hold, are removed. The
 // novelty, the delta that a join returns, consists of the unseen and the removed dots. For elements whose original bytes are
-// preserved because another build wrote them, see set_preserved.go.
+// preserved because another build wrote them, see set_rawbytes.go.
 
 // Join implements Lattice. It costs O(k · log n) for a delta of k dots and runs, whatever the set's size n. A delta that leaves a
 // gap in the context inserts a run, which also shifts the runs after it.
@@ -86,7 +86,7 @@ func (s *Set[E]) JoinTrace(delta *Set[E], onAdd, onRemove func(E, Dot)) (novelty
 	return novelty
 }
 
-// setRawAll copies the preserved bytes of the given dots from raw to s, or deletes them from s if raw is nil. It returns those
+// setRawAll copies the raw bytes of the given dots from raw to s, or deletes them from s if raw is nil. It returns those
 // dots for which src has an element that this build can decode.
 func (s *Set[E]) setRawAll(dots []dotElement[E], src *Set[E], raw map[Dot]*rawBytes) []dotElement[E] {
 	visible := slices.DeleteFunc(slices.Clone(dots), func(p dotElement[E]) bool { return src.rawByDot[p.dot].isUndecodable() })
@@ -112,7 +112,7 @@ func (s *Set[E]) changedBy(delta *Set[E], fresh *Context, steps *int64) (removed
 		})
 	}
 
-	// A dot that is live in the delta is either already live here, dead here (and stays dead), or fresh.
+	// A dot that is live in the delta is either already live in s, dead in s (and stays dead), or fresh.
 	added = make([]dotElement[E], 0, min(uint64(delta.live.size()), fresh.count()))
 	for _, run := range fresh.runs {
 		*steps += searchSteps(&s.ctx)

@@ -38,7 +38,7 @@ func (s *RWSet[E]) inner() *Set[rwEntry[E]] { return (*Set[rwEntry[E]])(s) }
 func (s *RWSet[E]) Contains(e E) bool { return containsElement(s.inner(), e) }
 
 // containsElement reports whether e has a live add and no live remove. If another build has written some entries, it compares
-// them by their bytes; see preserved.go.
+// them by their bytes; see rawbytes.go.
 func containsElement[E comparable](m *Set[rwEntry[E]], e E) bool {
 	if m == nil || len(m.rawByDot) == 0 {
 		return m.Contains(rwEntry[E]{e, false}) && !m.Contains(rwEntry[E]{e, true})
@@ -144,7 +144,7 @@ func (s *RWSet[E]) JoinTrace(delta *RWSet[E], entered, left func(E)) *RWSet[E] {
 		adds, removes := s.Dots(e)
 
 		// Before the join, e was in the set if it had an add and no remove. If another build has written some entries (see
-		// preserved.go), the counts cannot determine this.
+		// rawbytes.go), the counts cannot determine this.
 		wasPresent := len(adds) > dotChange[rwEntry[E]{e, false}] && len(removes) == dotChange[rwEntry[E]{e, true}]
 		if before != nil {
 			wasPresent = before[e]
@@ -166,7 +166,7 @@ func (s *RWSet[E]) JoinTrace(delta *RWSet[E], entered, left func(E)) *RWSet[E] {
 }
 
 // containsBefore returns, for each element that a delta may touch, whether the set has it now. It returns nil if no entry has
-// preserved bytes, because JoinTrace can then derive the answer from the numbers of dots.
+// raw bytes, because JoinTrace can then derive the answer from the numbers of dots.
 func (s *RWSet[E]) containsBefore(delta *RWSet[E]) map[E]bool {
 	if delta == nil || len(s.rawByDot)+len(delta.rawByDot) == 0 {
 		return nil

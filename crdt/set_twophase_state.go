@@ -60,7 +60,7 @@ func (p *twoPhaseState[E]) isRemoved(e E) bool {
 
 // isVisible reports whether iteration yields the element at this entry. This is the case for the first variant of an element that
 // is in the set.
-func (p *twoPhaseState[E]) isVisible(e preserved[E], removed bool) bool {
+func (p *twoPhaseState[E]) isVisible(e withRaw[E], removed bool) bool {
 	return p.entries.isFirstVariant(e) && (!removed || p.contains(e.v))
 }
 
@@ -73,7 +73,7 @@ func (p *twoPhaseState[E]) emptyLike() *twoPhaseState[E] {
 }
 
 // advance advances e to the given phase, and reports whether that changed anything.
-func (p *twoPhaseState[E]) advance(e preserved[E], removed bool) bool {
+func (p *twoPhaseState[E]) advance(e withRaw[E], removed bool) bool {
 	old, ok := p.entries.get(e)
 	if ok && (old || !removed) {
 		return false
@@ -88,7 +88,7 @@ func (p *twoPhaseState[E]) advance(e preserved[E], removed bool) bool {
 // skips an unseen element. An add skips an element of which any variant was seen.
 func (p *twoPhaseState[E]) addOrRemove(es []E, removed bool) *twoPhaseState[E] {
 	var delta *twoPhaseState[E]
-	advance := func(e preserved[E]) {
+	advance := func(e withRaw[E]) {
 		if !p.advance(e, removed) {
 			return
 		}
@@ -236,7 +236,7 @@ func decodeTwoPhaseState[E comparable](b []byte, message string, codec Codec[E],
 		}
 
 		start := r.off
-		e := readPreserved(&r, codec)
+		e := readWithRaw(&r, codec)
 		checkKey(&r, e.v)
 
 		if r.err != nil {
@@ -268,7 +268,7 @@ func decodeTwoPhaseState[E comparable](b []byte, message string, codec Codec[E],
 // (digest_buckets.go).
 
 // eachHash calls f with each element and its hash and phase. It encodes all elements.
-func (p *twoPhaseState[E]) eachHash(f func(e preserved[E], h entryHash)) {
+func (p *twoPhaseState[E]) eachHash(f func(e withRaw[E], h entryHash)) {
 	var buf []byte
 	for e, removed := range p.entryMap().all {
 		mustHaveCodec(p.codec)
@@ -278,7 +278,7 @@ func (p *twoPhaseState[E]) eachHash(f func(e preserved[E], h entryHash)) {
 }
 
 func (p *twoPhaseState[E]) hashes() entryHashes {
-	return func(f func(entryHash)) { p.eachHash(func(_ preserved[E], h entryHash) { f(h) }) }
+	return func(f func(entryHash)) { p.eachHash(func(_ withRaw[E], h entryHash) { f(h) }) }
 }
 
 func (p *twoPhaseState[E]) hash() uint64 { return p.hashes().sum() }
@@ -360,7 +360,7 @@ func (p *twoPhaseState[E]) since(digest []byte) (*twoPhaseState[E], error) {
 	}
 
 	var delta *twoPhaseState[E]
-	p.eachHash(func(e preserved[E], h entryHash) {
+	p.eachHash(func(e withRaw[E], h entryHash) {
 		if remoteHas(h) {
 			return
 		}

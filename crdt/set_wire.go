@@ -208,7 +208,7 @@ func decodeSetRow[E comparable](s *Set[E], set, r *reader, last Actor, codec Cod
 			break
 		}
 
-		k, err := decodePreserved(codec, raw)
+		k, err := decodeWithRaw(codec, raw)
 		if err != nil {
 			r.failWith(err, "element")
 			break

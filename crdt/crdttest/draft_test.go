@@ -415,6 +415,6 @@ func (p *profile) Parts() []*profile                      { return profiles.Part
 func (p *profile) String() string                         { return profiles.String(p) }
 func (p *profile) Append(b []byte) []byte                 { return profiles.Append(b, p) }
 func (p *profile) Observe(d *profile, now int64) *profile { return profiles.Observe(p, d, now) }
-func (p *profile) Effect(m *crdt.Minter, own *profile) (*profile, error) {
-	return profiles.Effect(p, m, own)
+func (p *profile) Effect(m *crdt.Minter, writerState *profile) (*profile, error) {
+	return profiles.Effect(p, m, writerState)
 }

@@ -17,7 +17,7 @@ type Mutation[L any] func(state L, as *crdt.Minter, now int64) (delta L, err err
 // Drafts checks Effect and Observe of a lattice that is a [crdt.Operation]. It makes each change twice: directly, and as a draft (a
 // delta without a replica id) on a copy, which is then encoded, and passed to [crdt.Observe] and [crdt.Effect]. Both must give the
 // same bytes, except for gaps (see [crdt.CloseGaps]), whatever the replicas have received meanwhile. A refused draft must change
-// neither the minter nor the argument own of Effect, and a change under another replica id than the draft's must be refused.
+// neither the minter nor the argument writerState of Effect, and a change under another replica id than the draft's must be refused.
 //
 // codec is the canonical encoding, and must also handle empty states. draw generates a random Mutation. If no Mutation uses the
 // minter or its replica id, the test passes without checking how Effect replaces them.
@@ -45,12 +45,12 @@ func Drafts[L crdt.Lattice[L]](t *testing.T, codec crdt.Codec[L], draw func(t *r
 }
 
 // testReplica is one replica with two states that must stay equal. direct is changed by mutators, which use minter. drafted is
-// changed by drafts, which take effect with draftMinter and with own, the encoded part of the state that the replica stores for
-// itself.
+// changed by drafts, which take effect with draftMinter and with writerState, the encoded part of the state that the replica
+// stores for itself.
 type testReplica[L crdt.Lattice[L]] struct {
 	codec               crdt.Codec[L]
 	direct, drafted     L
-	own                 []byte
+	writerState         []byte
 	minter, draftMinter crdt.Minter
 }
 
@@ -94,36 +94,36 @@ func (r *testReplica[L]) change(t *rapid.T, mutate Mutation[L], now int64, other
 	prepared := roundTrip(t, r.codec, crdt.Observe(r.drafted, sent, now))
 	require.Equal(t, before, r.codec.Append(nil, r.drafted), "checking and observing change nothing")
 
-	own := r.decodeOwn(t)
-	twinOwn := r.decodeOwn(t)
+	writerState := r.decodeWriterState(t)
+	twinWriterState := r.decodeWriterState(t)
 	minter := r.draftMinter
 	twinMinter := r.draftMinter
 	encodedDraft := r.codec.Append(nil, prepared)
-	delta, err := crdt.Effect(prepared, &minter, own)
+	delta, err := crdt.Effect(prepared, &minter, writerState)
 	require.Equal(t, directErr, err)
 	require.Equal(t, encodedDraft, r.codec.Append(nil, prepared), "the draft is not changed")
 
 	if err != nil {
-		require.Equal(t, r.own, r.codec.Append(nil, own), "a draft that is refused leaves no trace")
+		require.Equal(t, r.writerState, r.codec.Append(nil, writerState), "a draft that is refused leaves no trace")
 		require.Equal(t, r.draftMinter, minter, "a draft that is refused takes no dots")
 		return
 	}
 
-	twinDelta, err := crdt.Effect(prepared, &twinMinter, twinOwn)
+	twinDelta, err := crdt.Effect(prepared, &twinMinter, twinWriterState)
 	require.NoError(t, err)
 	require.Equal(t, r.codec.Append(nil, delta), r.codec.Append(nil, twinDelta), "equal drafts have equal effects")
-	require.Equal(t, r.codec.Append(nil, own), r.codec.Append(nil, twinOwn))
+	require.Equal(t, r.codec.Append(nil, writerState), r.codec.Append(nil, twinWriterState))
 	require.Equal(t, minter, twinMinter)
 
-	r.draftMinter, r.own = minter, r.codec.Append(nil, own)
+	r.draftMinter, r.writerState = minter, r.codec.Append(nil, writerState)
 	r.drafted.Join(delta)
 	require.Equal(t, encodeWithoutGaps(r.codec, r.direct, r, other), encodeWithoutGaps(r.codec, r.drafted, r, other), "%v, by a draft %v", r.direct, r.drafted)
 }
 
-func (r *testReplica[L]) decodeOwn(t *rapid.T) L {
-	own, err := r.codec.Decode(r.own)
+func (r *testReplica[L]) decodeWriterState(t *rapid.T) L {
+	writerState, err := r.codec.Decode(r.writerState)
 	require.NoError(t, err)
-	return own
+	return writerState
 }
 
 // checkForeignActorRefused makes the same change as two different actors. If the deltas differ, they contain a replica id, so

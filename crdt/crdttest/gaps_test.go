@@ -53,8 +53,8 @@ func (h *house) Parts() []*house                     { return houses.Parts(h) }
 func (h *house) String() string                      { return houses.String(h) }
 func (h *house) Append(b []byte) []byte              { return houses.Append(b, h) }
 func (h *house) Observe(d *house, now int64) *house  { return houses.Observe(h, d, now) }
-func (h *house) Effect(m *crdt.Minter, own *house) (*house, error) {
-	return houses.Effect(h, m, own)
+func (h *house) Effect(m *crdt.Minter, writerState *house) (*house, error) {
+	return houses.Effect(h, m, writerState)
 }
 
 // shown is what a reader of a house sees.
@@ -128,10 +128,10 @@ func TestDraftsOfPartsWithOneMinter(t *testing.T) {
 
 // inhabitant is a replica of a house twice: with gaps that are closed, and with all of them open, as ea1da76 leaves them.
 type inhabitant struct {
-	gapless, open      *house
-	minter, as         crdt.Minter
-	ownClosed, ownOpen *house
-	old                bool // a build that closes none
+	gapless, open                      *house
+	minter, as                         crdt.Minter
+	writerStateClosed, writerStateOpen *house
+	old                                bool // a build that closes none
 }
 
 // gapsChangeNothing drives a history in which some replicas close gaps, and compares what readers see with the same
@@ -159,8 +159,8 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 				change := houseChange(draw)
 				m := message{change(r.gapless, &r.minter), change(r.open, &r.as)}
 				sent = append(sent, m)
-				r.ownClosed.Join(&house{Seen: m.gapless.Seen}) // but for rows
-				r.ownOpen.Join(&house{Seen: m.open.Seen})
+				r.writerStateClosed.Join(&house{Seen: m.gapless.Seen}) // but for rows
+				r.writerStateOpen.Join(&house{Seen: m.open.Seen})
 			case step < 5:
 				change := houseChange(draw)
 				var m message
@@ -170,13 +170,13 @@ func gapsChangeNothing(byAnyone bool) func(draw choose) error {
 					r.minter.LeaveGaps()
 				}
 
-				m.gapless, err = crdt.Effect(change(r.gapless.Clone(), crdt.NewDraft()), &r.minter, r.ownClosed)
+				m.gapless, err = crdt.Effect(change(r.gapless.Clone(), crdt.NewDraft()), &r.minter, r.writerStateClosed)
 				if err != nil {
 					return err
 				}
 
 				r.as.LeaveGaps()
-				m.open, err = crdt.Effect(change(r.open.Clone(), crdt.NewDraft()), &r.as, r.ownOpen)
+				m.open, err = crdt.Effect(change(r.open.Clone(), crdt.NewDraft()), &r.as, r.writerStateOpen)
 				if err != nil {
 					return err
 				}
@@ -261,10 +261,10 @@ func TestSizesFollowContentsNotChanges(t *testing.T) {
 	after := func(changes int, drafts bool) sizes {
 		state := crdt.EmptyState(houseCodec)
 		var ms []*crdt.Minter
-		var owns []*house
+		var writerStates []*house
 		for i := range Replicas {
 			ms = append(ms, &crdt.Minter{Actor: crdt.Actor(i + 1), Next: 1 << 20}) // so that all dots have equal lengths
-			owns = append(owns, crdt.EmptyState(houseCodec))
+			writerStates = append(writerStates, crdt.EmptyState(houseCodec))
 		}
 
 		draw := random(7)
@@ -278,7 +278,7 @@ func TestSizesFollowContentsNotChanges(t *testing.T) {
 				continue
 			}
 
-			delta, err := crdt.Effect(change(state.Clone(), crdt.NewDraft()), m, owns[i%Replicas])
+			delta, err := crdt.Effect(change(state.Clone(), crdt.NewDraft()), m, writerStates[i%Replicas])
 			require.NoError(t, err)
 			state.Join(delta)
 		}
@@ -295,7 +295,7 @@ func TestSizesFollowContentsNotChanges(t *testing.T) {
 				state.Join(crdt.CloseGaps(state, m))
 			}
 
-			require.Less(t, len(owns[i].Append(nil)), 300, "what a replica stores of its own")
+			require.Less(t, len(writerStates[i].Append(nil)), 300, "what a replica stores of its own")
 		}
 
 		return sizes{len(state.Append(nil)), len(state.Digest())}

@@ -18,7 +18,7 @@ import (
 
 // Subject is a lattice under test.
 type Subject[L crdt.Lattice[L]] struct {
-	// New returns the least (empty) state.
+	// New returns the empty state (bottom).
 	New func() L
 	// Begin is called once for each history. The function that it returns applies a random mutator to state, which is the only
 	// state of the given replica (0 … Replicas-1). That function returns the mutator's delta, or nil if nothing changed.

@@ -1,6 +1,6 @@
 package crdt
 
-// The hasUndecodable methods implement Hides for each type. preserved.go describes how a state stores undecodable values.
+// The hasUndecodable methods implement Hides for each type. rawbytes.go describes how a state stores undecodable values.
 
 // Hides reports whether a set, a register, a list or a map holds an element, a key or a value that this build cannot decode, and
 // that readers therefore do not see. Another build has written it, with a wider integer for example. The values of an ORMap, and
@@ -11,7 +11,7 @@ func Hides[L any](state L) bool {
 }
 
 func (s *Set[E]) hasUndecodable() bool {
-	for _, e := range s.allPreserved {
+	for _, e := range s.allWithRaw {
 		if e.raw.isUndecodable() {
 			return true
 		}

@@ -31,18 +31,18 @@ func (w *rawBytes) equal(o *rawBytes) bool {
 	return w == o || w != nil && o != nil && w.bytes == o.bytes
 }
 
-// preserved is a decoded value v. If this build would not encode v to the bytes that it was read from, raw has those bytes.
+// withRaw is a decoded value v. If this build would not encode v to the bytes that it was read from, raw has those bytes.
 // Otherwise the bytes are canonical for this build, and raw is nil. If this build cannot decode the bytes, v is zero, and
 // readers do not see the value.
-type preserved[V any] struct {
+type withRaw[V any] struct {
 	v   V
 	raw *rawBytes
 }
 
 // canonical wraps a value that this build encodes to the bytes that its writer produced, so it needs no raw bytes.
-func canonical[V any](v V) preserved[V] { return preserved[V]{v: v} }
+func canonical[V any](v V) withRaw[V] { return withRaw[V]{v: v} }
 
-func (k preserved[V]) append(b []byte, codec Codec[V]) []byte {
+func (k withRaw[V]) append(b []byte, codec Codec[V]) []byte {
 	if k.raw != nil {
 		return append(b, k.raw.bytes...)
 	}
@@ -50,7 +50,7 @@ func (k preserved[V]) append(b []byte, codec Codec[V]) []byte {
 }
 
 // appendField appends the value as a field of a message.
-func (k preserved[V]) appendField(b []byte, num protowire.Number, codec Codec[V]) []byte {
+func (k withRaw[V]) appendField(b []byte, num protowire.Number, codec Codec[V]) []byte {
 	return appendNested(b, num, func(b []byte) []byte { return k.append(b, codec) })
 }
 
@@ -60,18 +60,18 @@ const rawEntryBytes, errorBytes = 160, 256
 
 var scratch = sync.Pool{New: func() any { return new([]byte) }}
 
-// decodePreserved decodes a value, and re-encodes it to see whether its raw bytes must be preserved. It fails only for bytes that
+// decodeWithRaw decodes a value, and re-encodes it to see whether its raw bytes must be preserved. It fails only for bytes that
 // no build of the program can have written.
-func decodePreserved[V any](codec Codec[V], raw []byte) (preserved[V], error) {
+func decodeWithRaw[V any](codec Codec[V], raw []byte) (withRaw[V], error) {
 	meter.Pointers[V](raw)
 	v, err := codec.Decode(raw)
 	switch {
 	case err != nil && mayBeFromOtherBuild(raw, err):
 		meter.Failed[V](raw)
 		meter.Take(raw, 1, 2*rawEntryBytes+errorBytes)
-		return preserved[V]{raw: &rawBytes{string(raw), true}}, nil
+		return withRaw[V]{raw: &rawBytes{string(raw), true}}, nil
 	case err != nil:
-		return preserved[V]{}, err
+		return withRaw[V]{}, err
 	case codec.Append == nil:
 		return canonical(v), nil
 	}
@@ -90,7 +90,7 @@ func decodePreserved[V any](codec Codec[V], raw []byte) (preserved[V], error) {
 	}
 
 	meter.Take(raw, 1, 2*rawEntryBytes)
-	return preserved[V]{v, &rawBytes{bytes: string(raw)}}, nil
+	return withRaw[V]{v, &rawBytes{bytes: string(raw)}}, nil
 }
 
 // mayBeFromOtherBuild reports whether a codec may have refused bytes because another build wrote them. The answer must not depend on
@@ -112,15 +112,15 @@ func mayBeFromOtherBuild(raw []byte, err error) bool {
 	return true
 }
 
-// readPreserved reads a length-delimited field, and decodes it with codec.
-func readPreserved[V any](r *reader, codec Codec[V]) (k preserved[V]) {
+// readWithRaw reads a length-delimited field, and decodes it with codec.
+func readWithRaw[V any](r *reader, codec Codec[V]) (k withRaw[V]) {
 	raw := r.bytes()
 	if r.err != nil {
 		return k
 	}
 
 	meter.Take(raw, 1, unsafe.Sizeof(k))
-	k, err := decodePreserved(codec, raw)
+	k, err := decodeWithRaw(codec, raw)
 	if err != nil {
 		r.failWith(err, fmt.Sprintf("field %d", r.num))
 	}
@@ -128,10 +128,10 @@ func readPreserved[V any](r *reader, codec Codec[V]) (k preserved[V]) {
 	return k
 }
 
-func preservedCodec[V any](codec Codec[V]) Codec[preserved[V]] {
-	return Codec[preserved[V]]{
-		Append: func(b []byte, k preserved[V]) []byte { return k.append(b, codec) },
-		Decode: func(b []byte) (preserved[V], error) { return decodePreserved(codec, b) },
+func codecWithRaw[V any](codec Codec[V]) Codec[withRaw[V]] {
+	return Codec[withRaw[V]]{
+		Append: func(b []byte, k withRaw[V]) []byte { return k.append(b, codec) },
+		Decode: func(b []byte) (withRaw[V], error) { return decodeWithRaw(codec, b) },
 	}
 }
 
@@ -151,7 +151,7 @@ func EncodedCodec[V any](codec Codec[V]) Codec[string] {
 
 func appendString(b []byte, s string) []byte { return append(b, s...) }
 
-// validateEncoded returns the error that decodePreserved would return. It reports the value's memory to package meter, because a
+// validateEncoded returns the error that decodeWithRaw would return. It reports the value's memory to package meter, because a
 // state is going to hold the value.
 func validateEncoded[V any](codec Codec[V], raw []byte) error {
 	meter.Pointers[V](raw)
@@ -177,7 +177,7 @@ func compareCompleteness(a, b []byte) int {
 // compareValues orders two values that have the same timestamp and writer, by their bytes. A value should win over a copy of itself
 // that has lost an added field. Byte order alone would not ensure this if a nested length takes two bytes. So values of 128 bytes
 // or more are ordered by their lengths first.
-func compareValues[V any](codec Codec[V], a, b preserved[V]) int {
+func compareValues[V any](codec Codec[V], a, b withRaw[V]) int {
 	mustHaveCodec(codec)
 	x, y := a.append(nil, codec), b.append(nil, codec)
 	if max(len(x), len(y)) >= 0x80 {

@@ -12,21 +12,21 @@ import (
 )
 
 // keyMap is the map inside RegisterMap, GMap, MapStore and twoPhaseState. It distinguishes keys by their bytes, so that all
-// builds agree on the entries; see preserved.go. Another build may write keys that differ only in fields which this build lacks.
+// builds agree on the entries; see rawbytes.go. Another build may write keys that differ only in fields which this build lacks.
 // Such keys decode to the same K, and are the variants of that K. The zero keyMap is empty.
 type keyMap[K comparable, V any] struct {
-	canonical    map[K]V              // the keys that this build re-encodes to the same bytes
-	nonCanonical *preservedKeys[K, V] // nil while all keys are canonical
+	canonical    map[K]V                 // the keys that this build re-encodes to the same bytes
+	nonCanonical *nonCanonicalKeys[K, V] // nil while all keys are canonical
 }
 
-// preservedKeys holds the entries whose keys have preserved raw bytes.
-type preservedKeys[K comparable, V any] struct {
-	entries  map[string]preservedEntry[K, V] // by the bytes of the key
-	variants map[K][]string                  // the bytes of each K's variants, sorted; without undecodable keys
+// nonCanonicalKeys holds the entries whose keys have raw bytes, because this build would encode them differently.
+type nonCanonicalKeys[K comparable, V any] struct {
+	entries  map[string]nonCanonicalEntry[K, V] // by the bytes of the key
+	variants map[K][]string                     // the bytes of each K's variants, sorted; without undecodable keys
 }
 
-type preservedEntry[K comparable, V any] struct {
-	key   preserved[K]
+type nonCanonicalEntry[K comparable, V any] struct {
+	key   withRaw[K]
 	value V
 }
 
@@ -38,12 +38,12 @@ func (m keyMap[K, V]) size() int {
 	return len(m.canonical) + len(m.nonCanonical.entries)
 }
 
-func (m keyMap[K, V]) get(k preserved[K]) (v V, ok bool) {
+func (m keyMap[K, V]) get(k withRaw[K]) (v V, ok bool) {
 	switch {
 	case k.raw == nil:
 		v, ok = m.canonical[k.v]
 	case m.nonCanonical != nil:
-		var e preservedEntry[K, V]
+		var e nonCanonicalEntry[K, V]
 		e, ok = m.nonCanonical.entries[k.raw.bytes]
 		v = e.value
 	}
@@ -52,7 +52,7 @@ func (m keyMap[K, V]) get(k preserved[K]) (v V, ok bool) {
 }
 
 // meterEntry reports to package meter the memory of the entry that the decoder of b is about to insert.
-func (m keyMap[K, V]) meterEntry(b []byte, k preserved[K]) {
+func (m keyMap[K, V]) meterEntry(b []byte, k withRaw[K]) {
 	var v V
 	if k.raw == nil {
 		meter.Entry(b, len(m.canonical), unsafe.Sizeof(k.v), unsafe.Sizeof(v))
@@ -60,7 +60,7 @@ func (m keyMap[K, V]) meterEntry(b []byte, k preserved[K]) {
 	}
 
 	others := m.size() - len(m.canonical)
-	meter.Entry(b, others, unsafe.Sizeof(""), unsafe.Sizeof(preservedEntry[K, V]{}))
+	meter.Entry(b, others, unsafe.Sizeof(""), unsafe.Sizeof(nonCanonicalEntry[K, V]{}))
 	meter.Entry(b, others, unsafe.Sizeof(k.v), unsafe.Sizeof([]string{}))
 }
 
@@ -74,7 +74,7 @@ func (m *keyMap[K, V]) preallocate(n int) {
 	}
 }
 
-func (m *keyMap[K, V]) put(k preserved[K], v V) {
+func (m *keyMap[K, V]) put(k withRaw[K], v V) {
 	if k.raw == nil {
 		if m.canonical == nil {
 			m.canonical = make(map[K]V)
@@ -84,17 +84,17 @@ func (m *keyMap[K, V]) put(k preserved[K], v V) {
 	}
 
 	if m.nonCanonical == nil {
-		m.nonCanonical = &preservedKeys[K, V]{map[string]preservedEntry[K, V]{}, map[K][]string{}}
+		m.nonCanonical = &nonCanonicalKeys[K, V]{map[string]nonCanonicalEntry[K, V]{}, map[K][]string{}}
 	}
 
 	f := m.nonCanonical
-	f.entries[k.raw.bytes] = preservedEntry[K, V]{k, v}
+	f.entries[k.raw.bytes] = nonCanonicalEntry[K, V]{k, v}
 	if index, found := slices.BinarySearch(f.variants[k.v], k.raw.bytes); !found && !k.raw.undecodable {
 		f.variants[k.v] = slices.Insert(f.variants[k.v], index, k.raw.bytes)
 	}
 }
 
-func (m *keyMap[K, V]) delete(k preserved[K]) {
+func (m *keyMap[K, V]) delete(k withRaw[K]) {
 	f := m.nonCanonical
 	if k.raw == nil {
 		delete(m.canonical, k.v)
@@ -118,7 +118,7 @@ func (m *keyMap[K, V]) delete(k preserved[K]) {
 }
 
 // all yields every entry, including those with undecodable keys, in unspecified order.
-func (m keyMap[K, V]) all(yield func(preserved[K], V) bool) {
+func (m keyMap[K, V]) all(yield func(withRaw[K], V) bool) {
 	for k, v := range m.canonical {
 		if !yield(canonical(k), v) {
 			return
@@ -135,8 +135,8 @@ func (m keyMap[K, V]) all(yield func(preserved[K], V) bool) {
 }
 
 // variants yields the entries whose keys this build reads as k: the canonical one first, then by their bytes.
-func (m keyMap[K, V]) variants(k K) iter.Seq2[preserved[K], V] {
-	return func(yield func(preserved[K], V) bool) {
+func (m keyMap[K, V]) variants(k K) iter.Seq2[withRaw[K], V] {
+	return func(yield func(withRaw[K], V) bool) {
 		if v, ok := m.canonical[k]; ok && !yield(canonical(k), v) || m.nonCanonical == nil {
 			return
 		}
@@ -150,7 +150,7 @@ func (m keyMap[K, V]) variants(k K) iter.Seq2[preserved[K], V] {
 }
 
 // first returns the first variant of k, or the canonical key if there is none.
-func (m keyMap[K, V]) first(k K) (key preserved[K], v V, ok bool) {
+func (m keyMap[K, V]) first(k K) (key withRaw[K], v V, ok bool) {
 	v, ok = m.canonical[k]
 	if ok || m.nonCanonical == nil || len(m.nonCanonical.variants[k]) == 0 {
 		return canonical(k), v, ok
@@ -162,7 +162,7 @@ func (m keyMap[K, V]) first(k K) (key preserved[K], v V, ok bool) {
 
 // isFirstVariant reports whether an entry's key is the first of its variants. A reader that skips all other variants sees each K
 // once.
-func (m keyMap[K, V]) isFirstVariant(k preserved[K]) bool {
+func (m keyMap[K, V]) isFirstVariant(k withRaw[K]) bool {
 	if k.raw == nil || k.raw.undecodable {
 		return k.raw == nil
 	}
@@ -202,7 +202,7 @@ func (m keyMap[K, V]) clone() keyMap[K, V] {
 
 // sortedEntry is a map's entry with its key's bytes.
 type sortedEntry[K comparable, V any] struct {
-	key   preserved[K]
+	key   withRaw[K]
 	bytes []byte
 	value V
 }
@@ -221,14 +221,14 @@ func (m keyMap[K, V]) sorted(keys Codec[K]) []sortedEntry[K, V] {
 
 // matching yields the entries whose keys this build cannot distinguish from one of the encoded keys, or all entries if no key is
 // given.
-func (m keyMap[K, V]) matching(keys Codec[K], encoded []string) iter.Seq2[preserved[K], V] {
+func (m keyMap[K, V]) matching(keys Codec[K], encoded []string) iter.Seq2[withRaw[K], V] {
 	if len(encoded) == 0 {
 		return m.all
 	}
 
-	return func(yield func(preserved[K], V) bool) {
+	return func(yield func(withRaw[K], V) bool) {
 		for _, b := range encoded {
-			k, err := decodePreserved(keys, []byte(b))
+			k, err := decodeWithRaw(keys, []byte(b))
 			if err != nil {
 				continue
 			}

@@ -2,26 +2,26 @@ package crdt
 
 import "slices"
 
-// This file handles the elements of a Set that another build has written; see preserved.go. Set.live (the store) holds each
+// This file handles the elements of a Set that another build has written; see rawbytes.go. Set.live (the store) holds each
 // element as this build decodes it, and Set.rawByDot has the original bytes by dot. If this build cannot decode an element,
 // the store holds the zero E for it, so lookups of the zero E must skip such dots.
 
-// element returns a live dot's element together with its preserved bytes, if any.
-func (s *Set[E]) element(d Dot, e E) preserved[E] {
+// element returns a live dot's element together with its raw bytes, if any.
+func (s *Set[E]) element(d Dot, e E) withRaw[E] {
 	if len(s.rawByDot) == 0 {
 		return canonical(e)
 	}
-	return preserved[E]{e, s.rawByDot[d]}
+	return withRaw[E]{e, s.rawByDot[d]}
 }
 
-// allPreserved yields each live dot in order, including those with undecodable elements.
-func (s *Set[E]) allPreserved(yield func(Dot, preserved[E]) bool) {
+// allWithRaw yields each live dot in order, including those with undecodable elements.
+func (s *Set[E]) allWithRaw(yield func(Dot, withRaw[E]) bool) {
 	if s != nil {
 		s.live.each(func(d Dot, e E) bool { return yield(d, s.element(d, e)) })
 	}
 }
 
-// setRaw sets the preserved bytes of a dot's element. nil means that the element is canonical.
+// setRaw sets the raw bytes of a dot's element. nil means that the element is canonical.
 func (s *Set[E]) setRaw(d Dot, raw *rawBytes) {
 	switch {
 	case raw != nil && s.rawByDot == nil:
@@ -36,7 +36,7 @@ func (s *Set[E]) setRaw(d Dot, raw *rawBytes) {
 	}
 }
 
-// inheritRaw copies the preserved bytes from src for the dots that s has taken from it. It returns s.
+// inheritRaw copies the raw bytes from src for the dots that s has taken from it. It returns s.
 func (s *Set[E]) inheritRaw(src *Set[E]) *Set[E] {
 	s.encode = src.encode
 	if len(src.rawByDot) > 0 {
@@ -110,7 +110,7 @@ func encodedSet[E, T comparable](s *Set[E], codec Codec[E], matches []string, fr
 	}
 
 	for _, b := range matches {
-		if k, err := decodePreserved(codec, []byte(b)); err == nil {
+		if k, err := decodeWithRaw(codec, []byte(b)); err == nil {
 			dots = s.live.appendDots(dots, k.v)
 		}
 	}
