@@ -23,7 +23,7 @@ type BackupRequest struct {
 	Part BackupPart `pb:"4,clamp=255"`
 	Seq  uint64     `pb:"5"`
 	// Leaders, for BackupCapture, are the addresses of the silos that lead ledgers 1 and up, and have paused them for BackupHold.
-	Leaders []string `pb:"6,roomy"`
+	Leaders []string `pb:"6,bounded"`
 	// Outlined is set in all pulls of a part of an incremental backup, and is the name of the part's file. It asks for an outline
 	// of the next bytes, which lists the sizes and hashes of their sections. Only the sections of the previous outline that
 	// Wanted selects are sent: see backup.Sender. Builds that do not support outlines send everything.

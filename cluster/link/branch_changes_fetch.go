@@ -34,7 +34,7 @@ type changesRequest struct {
 
 // changesReply is a page of operations, sorted by Order.
 type changesReply struct {
-	ops  []commit.Operation `pb:"1,roomy"`
+	ops  []commit.Operation `pb:"1,bounded"`
 	more bool               `pb:"2"`
 }
 

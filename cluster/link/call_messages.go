@@ -41,7 +41,7 @@ type CallRequest struct {
 	Mode  Mode   `pb:"25,if=v.inTransaction(),cast"`
 	// Changes are the transaction's operations on variables before the call, as far as they are sent along. Changed is the
 	// highest Order of all its operations, sent or not.
-	Changes []commit.Operation `pb:"19,if=v.inTransaction(),limit=maxInlineBytes,roomy"`
+	Changes []commit.Operation `pb:"19,if=v.inTransaction(),limit=maxInlineBytes,bounded"`
 	Changed uint64             `pb:"20,if=v.inTransaction()"`
 	// ChangesAt is the caller's address if Changes may be incomplete. ServiceChanges at that address returns the rest to whoever
 	// presents ChangesTicket. Trusted only from silos.

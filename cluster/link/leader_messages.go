@@ -32,10 +32,10 @@ type LeaderRequest struct {
 
 	Entry []byte          `pb:"2,if=v.Op==OpPropose||v.Op==OpList||v.Op==OpRead,always,copy"` // for OpPropose, OpList and OpRead
 	Key   commit.StateKey `pb:"3,if=v.Op==OpLoad||v.Op==OpFollow"`                            // for OpLoad
-	Reads []commit.Read   `pb:"4,if=v.Op==OpValidate,roomy"`                                  // for OpValidate
+	Reads []commit.Read   `pb:"4,if=v.Op==OpValidate,bounded"`                                // for OpValidate
 	// Checks are validated too. If one does not hold, the reply has the deltas that Copies lack.
-	Checks []commit.Check `pb:"16,if=v.Op==OpValidate,roomy"`
-	Copies []commit.Check `pb:"17,if=v.Op==OpValidate,roomy"`
+	Checks []commit.Check `pb:"16,if=v.Op==OpValidate,bounded"`
+	Copies []commit.Check `pb:"17,if=v.Op==OpValidate,bounded"`
 	// Ticket, for an OpProposeAll without entries, asks for the outcomes that an earlier reply has left out.
 	Ticket uint64 `pb:"13"`
 	// Ledger is the number of the target ledger; see view.Ledgers.

@@ -8,7 +8,7 @@ import "github.com/martinelli-go/martinelli/txn/commit"
 type Notice struct {
 	Kind    NoticeKind     `pb:"1,cast"`
 	Attempt commit.Attempt `pb:"2"`
-	Stale   []commit.Read  `pb:"3,roomy"` // for NoticeAborted: the reads that had changed
+	Stale   []commit.Read  `pb:"3,bounded"` // for NoticeAborted: the reads that had changed
 }
 
 // NoticeKind identifies what a Notice is about.

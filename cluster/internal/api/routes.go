@@ -42,7 +42,7 @@ const (
 )
 
 var errNoRoute = front.Refuse(front.NotFound,
-	"there is no such route. Paths begin with /grains, /variables, /views, /queries, /streams, /sagas, /files or /addresses. "+
+	"there is no such route. Paths begin with /grains, /variables, /views, /queries, /streams, /sagas, /outcomes, /files or /addresses. "+
 		"If the handler is mounted below a prefix, use http.StripPrefix")
 
 // noRoute returns an error that explains what is wrong with a path that begins with root.

@@ -290,7 +290,7 @@ func (s *schema) writeFieldDecoder(f *field) {
 
 	// Both options grow a list for one more element. wire.Roomy rejects a list whose memory is out of proportion to its encoding,
 	// and meter.Grow counts the memory towards the limit for decoding untrusted bytes.
-	if f.has("roomy") {
+	if f.has("bounded") {
 		s.line("if %s, err = wire.Roomy(%[1]s, b, f); err != nil {\nreturn err\n}", x)
 	}
 	if f.has("meter") {

@@ -62,7 +62,7 @@
 //	pass=EXPR      the third argument for the field's message; the default is c, or zero in a decoder without c
 //	once           reject a second value for a pointer
 //	counted        count the elements first, and allocate capacity for all of them
-//	roomy          grow the list with wire.Roomy, which rejects a list whose memory is out of proportion to its encoding
+//	bounded        grow the list with wire.Roomy, which rejects a list whose memory is out of proportion to its encoding
 //	meter          grow the list with meter.Grow, which counts the memory towards the limit for decoding untrusted bytes
 //	as=Name        the message for a struct, if it is not the first message of that type
 //	type=T         the type in the .proto file, such as bytes, []uint64 or commit.HandIn; name=N is the name there

@@ -22,7 +22,7 @@ const (
 	// The known options. A field inherits the options in inheritedOptions from its message.
 	inheritedOptions = "always copy cast loose"
 	messageOptions   = inheritedOptions + " described append decode wrap order grow before check unknown vet with given"
-	fieldOptions     = inheritedOptions + " zigzag fixed clamp positive omitzero omitempty known pass if has max limit once counted roomy meter as " +
+	fieldOptions     = inheritedOptions + " zigzag fixed clamp positive omitzero omitempty known pass if has max limit once counted bounded meter as " +
 		"type name enc dec get put add write read"
 )
 

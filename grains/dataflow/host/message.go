@@ -55,7 +55,7 @@ type message struct {
 	Denied bool `pb:"16"`
 	// Cut is set if an instance from which the output is computed is unreachable.
 	Cut     bool     `pb:"17"`
-	Entries [][]byte `pb:"18,roomy"`
+	Entries [][]byte `pb:"18,bounded"`
 	// Role states whether a request addresses the silo as the owner of the instance's slot, or as a substitute (placement.go).
 	Role role `pb:"20"`
 	// Lacks is set in answerRefused if the silo's build does not have the instance.

@@ -73,16 +73,16 @@ type request struct {
 	key         string   `pb:"3"`
 	body        []byte   `pb:"4"` // an operation, a delta or a digest
 	incarnation uint64   `pb:"5"` // for opFollowing
-	kinds       []string `pb:"6,limit=maxFollowed,roomy"`
+	kinds       []string `pb:"6,limit=maxFollowed,bounded"`
 	resumed     bool     `pb:"7"`  // usually marks every request of a series except the first
 	before      uint64   `pb:"8"`  // for opAllHashes and opSinceMany: the number of the last view before the change
 	after       uint64   `pb:"9"`  // the number of the first view after the change; for a level, see viewRange
 	pages       bool     `pb:"11"` // for opRead: the reply may be one page of the state
 	version     uint64   `pb:"12"` // for opRead: the version of the state of which the reader already has the first from bytes
 	from        uint64   `pb:"13"`
-	partialRead []byte   `pb:"14"`       // for opRead: an encoded wire.Question, whose result is sent instead of the state
-	items       []item   `pb:"15,roomy"` // for opSinceMany: keys and digests
-	applied     uint64   `pb:"10"`       // for opMutate, opPrepare, opRead, opKeys and opCompareHash: the ledger position that the replica waits for first
+	partialRead []byte   `pb:"14"`         // for opRead: an encoded wire.Question, whose result is sent instead of the state
+	items       []item   `pb:"15,bounded"` // for opSinceMany: keys and digests
+	applied     uint64   `pb:"10"`         // for opMutate, opPrepare, opRead, opKeys and opCompareHash: the ledger position that the replica waits for first
 
 	guarantees `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 35=required 36=redirected 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
 	hash       uint64       `pb:"21"`                 // for opCompareHash
@@ -96,7 +96,7 @@ type request struct {
 
 	positionOnly bool `pb:"37"` // for opRead: the reply needs no state
 
-	listedBy []string `pb:"44,limit=maxListedBy,roomy"` // for opPrefix: the ids of the silos that all list their keys for the requester
+	listedBy []string `pb:"44,limit=maxListedBy,bounded"` // for opPrefix: the ids of the silos that all list their keys for the requester
 }
 
 func (r request) append(b []byte) []byte {

@@ -41,7 +41,7 @@ func (c *Copies) check(x *wire.Index) error {
 	case f != nil:
 		return c.checkCopies(f.field)
 	case x.Durable && c.Providers.IsOutside(x.Grain):
-		return fmt.Errorf("a provider has the states of %s: give each silo with their index that Config.States", x.Grain)
+		return fmt.Errorf("a provider has the states of %s: set the same Config.States on every silo that hosts their index", x.Grain)
 	}
 
 	return nil
