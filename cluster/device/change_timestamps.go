@@ -10,7 +10,7 @@ import (
 //
 // A write to a register or a map has a timestamp. If the timestamp is in the future, the ledger clamps it to the current time. A
 // restored ledger would receive the same write later, and so would clamp it to a later time. The write would then win over the
-// writes that have replaced it. So the author flags each write that a ledger may have clamped (entry.futureTimestamp), and does not
+// writes that have replaced it. So the author flags each write that a ledger may have clamped (entry.ahead), and does not
 // resubmit it.
 //
 // The author compares the timestamp with a silo's clock, or with the time that it has measured since its last contact. After a
@@ -47,7 +47,7 @@ func (v *variable) isAhead(e *entry, applyTime int64) (bool, error) {
 // the change is sent to a silo or a peer, because the answer may arrive much later, or never. confirmedPart is the part of
 // clock.uncertainty that the receiving peer's clock confirms (peer.confirmedTime), or 0 if no peer's clock has confirmed the time.
 func (c *clock) noteAhead(v *variable, e *entry, confirmedPart int64) {
-	if !e.own || e.timestampOK || e.futureTimestamp || v.lattice == nil {
+	if !e.own || e.timestampOK || e.ahead || v.lattice == nil {
 		return
 	}
 
@@ -55,7 +55,7 @@ func (c *clock) noteAhead(v *variable, e *entry, confirmedPart int64) {
 	now := c.now()
 	switch {
 	case err != nil || clampsTimestamp(timestamp, now-max(0, c.uncertainty-confirmedPart)): // the clock may have jumped
-		e.futureTimestamp = true
+		e.ahead = true
 		e.notBefore = 0
 		c.out.write(e.record())
 	case clampsTimestamp(timestamp, now-c.uncertainty):
@@ -77,8 +77,8 @@ func (c *clock) earlyBy(e *entry) int64 {
 // mayHaveBeenAhead reports whether the ledger may have clamped the timestamp of e. If e were resubmitted now, it would get a
 // later timestamp, and win over the writes that have replaced it.
 func (c *clock) mayHaveBeenAhead(v *variable, e *entry) bool {
-	if e.futureTimestamp || e.answeredAt == 0 && !c.config.Peers {
-		return e.futureTimestamp
+	if e.ahead || e.answeredAt == 0 && !c.config.Peers {
+		return e.ahead
 	}
 
 	applyTime := c.now() // a peer may have pushed it by now, even if no answer has arrived
@@ -130,20 +130,20 @@ func notBeforeByIndex(times []Date) map[int]int64 {
 
 // markFutureWrites runs when the device learns that its clock was ahead at some time after contact, the time of its last contact
 // with a silo. A peer may have pushed writes that got their timestamps from this clock. So markFutureWrites sets and stores
-// entry.futureTimestamp on the changes of this store whose timestamps were in the future at the time contact.
+// entry.ahead on the changes of this store whose timestamps were in the future at the time contact.
 func (m *Machine) markFutureWrites(contact int64) {
 	if !m.config.Peers {
 		return
 	}
 
 	markIfAhead := func(v *variable, e *entry) bool {
-		if !e.own || e.futureTimestamp || e.isNoOp() || v.lattice == nil {
+		if !e.own || e.ahead || e.isNoOp() || v.lattice == nil {
 			return false
 		}
 
 		ahead, err := v.isAhead(e, contact)
-		e.futureTimestamp = ahead || err != nil
-		return e.futureTimestamp
+		e.ahead = ahead || err != nil
+		return e.ahead
 	}
 
 	for _, v := range m.vars.sorted() {

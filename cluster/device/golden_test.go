@@ -41,7 +41,7 @@ func TestGoldenBytes(t *testing.T) {
 	m := New(Config{MaxAcknowledged: 1 << 20, Now: func() int64 { return 77 }})
 	last := func() []byte { return m.out.effects.Records[len(m.out.effects.Records)-1].Value }
 	decodetest.Golden(t, "StoredBatch", func(ahead bool) []byte {
-		m.acked.keep(&variable{}, []*entry{{Change: c, own: true, futureTimestamp: ahead}}, nil)
+		m.acked.keep(&variable{}, []*entry{{Change: c, own: true, ahead: ahead}}, nil)
 		return last()
 	}, decodeBatch)
 

@@ -61,7 +61,7 @@ func (e *entry) isNoOp() bool { return Void(&e.Change) }
 // kept as a no-op change. receipts map the dots of the changes to ledger dots.
 //
 // Resubmission needs three more facts about each change: its first ledger dot, to rename the dots that later changes have
-// observed; whether its timestamp was in the future (entry.futureTimestamp, see change_timestamps.go); and its order among the changes of all
+// observed; whether its timestamp was in the future (entry.ahead, see change_timestamps.go); and its order among the changes of all
 // variables.
 func (a *acknowledged) keep(v *variable, removed []*entry, receipts []Receipt) {
 	if a.config.MaxAcknowledged <= 0 {
@@ -81,7 +81,7 @@ func (a *acknowledged) keep(v *variable, removed []*entry, receipts []Receipt) {
 		if c.Refusal != 0 {
 			c = noOpFor(c)
 		}
-		if e.futureTimestamp {
+		if e.ahead {
 			ahead = binary.AppendUvarint(ahead, uint64(len(changes)))
 		}
 
@@ -173,7 +173,7 @@ type storedBatch struct {
 	changes        []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
 	dots           []byte          `pb:"2"`        // entry.firstDot of each change, as varints
 	at             int64           `pb:"3,zigzag"` // when the changes were acknowledged
-	ahead          []byte          `pb:"4"`        // the indexes of the changes with entry.futureTimestamp, as varints
+	ahead          []byte          `pb:"4"`        // the indexes of the changes with entry.ahead, as varints
 	originalOrders []byte          `pb:"5"`        // entry.order of each change, as varints
 }
 
@@ -188,7 +188,7 @@ func decodeBatch(value []byte) (entries []*entry, err error) {
 		dot, n := binary.Uvarint(dots)
 		e := &entry{Change: c, done: true, ledgerDot: dot, answeredAt: s.at}
 		if next, n := binary.Uvarint(ahead); n > 0 && next == uint64(i) {
-			e.futureTimestamp = true
+			e.ahead = true
 			ahead = ahead[n:]
 		}
 

@@ -116,13 +116,13 @@ func (rs *resubmitter) drainChanges(v *variable, acknowledged []*entry, resubmit
 			rs.refused.refuse(e, "")
 		case resubmit && (e.own || e.isNoOp()):
 			v.resubmissions = append(v.resubmissions, &entry{
-				Change:          e.Change,
-				originalOrder:   e.order(),
-				own:             e.own,
-				done:            e.done,
-				futureTimestamp: e.futureTimestamp,
-				ledgerDot:       e.ledgerDot,
-				answeredAt:      e.answeredAt,
+				Change:        e.Change,
+				originalOrder: e.order(),
+				own:           e.own,
+				done:          e.done,
+				ahead:         e.ahead,
+				ledgerDot:     e.ledgerDot,
+				answeredAt:    e.answeredAt,
 			})
 
 			if e.own && e.done && !inBase && e.Opening.Born < rs.clock.now()-oldAge { // the ledger may have forgotten the opening without having the change

@@ -157,7 +157,7 @@ func (e *entry) encode(owner string) []byte {
 	c := e.Change
 	c.Group = commit.Group{}
 	return putStoredChange(nil, &storedChange{
-		[]commit.Change{c}, e.own, e.done, owner, e.ledgerDot, e.answeredAt, e.futureTimestamp, e.Group, e.hidden, e.originalOrder, e.notBefore,
+		[]commit.Change{c}, e.own, e.done, owner, e.ledgerDot, e.answeredAt, e.ahead, e.Group, e.hidden, e.originalOrder, e.notBefore,
 	})
 }
 
@@ -288,15 +288,15 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	switch key[0] {
 	case resubmissionPrefix:
 		m.resubmitter.load(&entry{
-			Change:          changes[0],
-			position:        position,
-			originalOrder:   s.originalOrder,
-			own:             s.own,
-			done:            s.done,
-			futureTimestamp: s.ahead,
-			ledgerDot:       s.ledgerDot,
-			answeredAt:      s.answeredAt,
-			notBefore:       s.notBefore,
+			Change:        changes[0],
+			position:      position,
+			originalOrder: s.originalOrder,
+			own:           s.own,
+			done:          s.done,
+			ahead:         s.ahead,
+			ledgerDot:     s.ledgerDot,
+			answeredAt:    s.answeredAt,
+			notBefore:     s.notBefore,
 		}, s.cluster)
 	case refusedPrefix:
 		m.refused.add(&refusal{Refused: Refused{position, changes[0]}, cluster: s.cluster})
@@ -304,15 +304,15 @@ func (m *Machine) loadChange(key string, value []byte) error {
 		m.refused.noteRedone(position, changes[0], changes[len(changes)-1])
 	default:
 		m.logs.load(&entry{
-			Change:          changes[0],
-			position:        position,
-			originalOrder:   s.originalOrder,
-			own:             s.own,
-			maybeApplied:    true,
-			hidden:          s.hidden,
-			done:            s.done,
-			futureTimestamp: s.ahead,
-			notBefore:       s.notBefore,
+			Change:        changes[0],
+			position:      position,
+			originalOrder: s.originalOrder,
+			own:           s.own,
+			maybeApplied:  true,
+			hidden:        s.hidden,
+			done:          s.done,
+			ahead:         s.ahead,
+			notBefore:     s.notBefore,
 		})
 	}
 

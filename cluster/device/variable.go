@@ -100,14 +100,14 @@ type entry struct {
 
 	notBefore int64 // its timestamp, if only a peer's clock has confirmed it; see change_timestamps.go
 
-	futureTimestamp bool // its timestamp was in the future when it was pushed
-	timestampOK     bool // its timestamp is known not to be in the future
-	isReceiptQuery  bool // it is not in a log, and only asks for a receipt
-	maybeApplied    bool // the ledger may have applied it without this device's knowledge
-	hidden          bool // it is not shown: its group was refused, or a statement lists it as refused
-	done            bool // the ledger has answered; Refusal is set if the change had no effect
-	applied         bool // that answer is stored, and is not a refusal
-	removed         bool // it has been removed from its log
+	ahead          bool // its timestamp was in the future when it was pushed
+	timestampOK    bool // its timestamp is known not to be in the future
+	isReceiptQuery bool // it is not in a log, and only asks for a receipt
+	maybeApplied   bool // the ledger may have applied it without this device's knowledge
+	hidden         bool // it is not shown: its group was refused, or a statement lists it as refused
+	done           bool // the ledger has answered; Refusal is set if the change had no effect
+	applied        bool // that answer is stored, and is not a refusal
+	removed        bool // it has been removed from its log
 }
 
 // order returns a number that increases with each change of a store, and that HandBack preserves.
