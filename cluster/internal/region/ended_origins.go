@@ -86,7 +86,9 @@ func NeverGets(r *commit.Region, wanted commit.Vector) bool {
 
 	// If the vector has a later entry of a region than that region's last report, the report is out of date.
 	others := linkedRegions(r)
-	isOutdated := func(other commit.LinkedRegion) bool { return other.Has.Of(other.ID.Origin()) < wanted.Of(other.ID.Origin()) }
+	isOutdated := func(other commit.LinkedRegion) bool {
+		return other.Has.Of(other.ID.Origin()) < wanted.Of(other.ID.Origin())
+	}
 	if slices.ContainsFunc(others, isOutdated) {
 		return false
 	}
